@@ -3,17 +3,18 @@
 use std::error::Error;
 
 use evenkeel_control_plane_clusters::drain::progress;
+use evenkeel_control_plane_reports::census::Summary;
 use evenkeel_member::watcher::escape;
 use evenkeel_shared::{
     binding::{BindingWait, ResourceBinding},
     confirmed,
 };
 use http::Method;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
-    remote::{AdminClient, AdminClientError, REQUEST_TIMEOUT},
+    remote::{AdminClient, REQUEST_TIMEOUT},
+    reports::fetch,
     terminal,
 };
 
@@ -30,29 +31,38 @@ pub(super) async fn find(
     client: &AdminClient,
     is_meant: impl Fn(&str, &str, &str) -> bool,
     is_named: bool,
-) -> Result<Vec<ResourceBinding>, AdminClientError> {
-    let waiting = |object: &Value| {
-        let mut binding = ResourceBinding::deserialize(object).ok()?;
-        if !is_named {
-            binding
-                .status
-                .as_mut()?
+) -> Result<Vec<ResourceBinding>, Box<dyn Error>> {
+    let (_, templates): (_, Vec<Summary>) = fetch(client, "confirmable", &[]).await?;
+    let mut found = Vec::new();
+    for template in templates {
+        if !is_meant(&template.kind, &template.namespace, &template.name) {
+            continue;
+        }
+        let Some(object) = client
+            .find(&path(&template.namespace, &template.binding))
+            .await?
+        else {
+            continue;
+        };
+        let mut binding: ResourceBinding = serde_json::from_value(object)?;
+        if !is_named && let Some(status) = &mut binding.status {
+            status
                 .waits
                 .retain(|wait| wait.reason != confirmed::TRAFFIC);
         }
-        let resource = &binding.spec.resource;
-        if confirmable(&binding).next().is_none()
-            || !is_meant(&resource.kind, &resource.namespace, &resource.name)
-        {
-            return None;
+        if confirmable(&binding).next().is_some() {
+            found.push(binding);
         }
-        Some(binding)
-    };
-    let mut found = Vec::new();
-    for plural in ["resourcebindings", "clusterresourcebindings"] {
-        found.extend(client.list(&format!("{API}/{plural}"), &waiting).await?);
     }
     Ok(found)
+}
+
+fn path(namespace: &str, binding: &str) -> String {
+    let name = escape(binding);
+    match namespace {
+        "" => format!("{API}/clusterresourcebindings/{name}"),
+        namespace => format!("{API}/namespaces/{namespace}/resourcebindings/{name}"),
+    }
 }
 
 /// Returns a line for each wait that a confirmation would end.
@@ -77,11 +87,7 @@ pub(super) async fn confirm(
     entries.extend(
         confirmable(binding).map(|wait| confirmed::entry(&wait.reason, &wait.cluster_name)),
     );
-    let name = escape(binding.name());
-    let path = match binding.namespace() {
-        "" => format!("{API}/clusterresourcebindings/{name}"),
-        namespace => format!("{API}/namespaces/{namespace}/resourcebindings/{name}"),
-    };
+    let path = path(binding.namespace(), binding.name());
     let patch =
         json!({"metadata": {"annotations": {confirmed::ANNOTATION: confirmed::text(entries)}}});
     client

@@ -76,6 +76,9 @@ pub struct Summary {
     /// A wait that only a person, or the return of a cluster, ends.
     #[serde(skip)]
     pub awaited: Option<Awaited>,
+    /// Whether a confirmation would end one of its waits.
+    #[serde(skip)]
+    pub is_confirmable: bool,
 }
 
 /// A wait that may last for good.
@@ -122,6 +125,10 @@ impl Summary {
                     reason: wait.reason.clone(),
                     cluster: wait.cluster_name.clone(),
                 }),
+            is_confirmable: status
+                .iter()
+                .flat_map(|status| &status.waits)
+                .any(|wait| confirmed::is_confirmable(&wait.reason)),
             has_lost_policy: binding::claiming_policy(binding).is_none()
                 && binding.spec.placement.is_some()
                 && binding::runs_pods(&binding.spec),

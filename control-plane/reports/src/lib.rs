@@ -167,6 +167,7 @@ impl Reader<'_> {
             "/stops" => json!(stops::problems(self)),
             "/resume" => json!(stops::plan_resume(self, query, clock::now())?),
             "/unconfirmed" => json!(pending::after_confirmation(self, clock::now())?),
+            "/confirmable" => json!(listing::confirmable(self)),
             "/clusters" => json!(clusters::find(self, &Search::of(query)?)?),
             "/hosted" => json!(hosted::verdicts(self, query.text("name"), clock::now())),
             "/upgrades" => json!(upgrades::reports(self)),

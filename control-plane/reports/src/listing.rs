@@ -131,6 +131,13 @@ pub(crate) fn report(reader: &Reader<'_>, query: &Query) -> Result<Listing, Stat
     })
 }
 
+/// Lists the templates with a wait that a confirmation would end.
+pub(crate) fn confirmable(reader: &Reader<'_>) -> Vec<Summary> {
+    let templates = rights::visible(reader, "", clock::now());
+    let waiting = templates.iter().filter(|summary| summary.is_confirmable);
+    waiting.map(|summary| Summary::clone(summary)).collect()
+}
+
 fn items(list: &Value) -> impl Iterator<Item = &Value> + Clone {
     list.as_array().into_iter().flatten()
 }

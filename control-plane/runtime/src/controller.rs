@@ -31,9 +31,9 @@ pub trait Controller: Send + Sync + 'static {
     /// Moves the state of one key towards its desired state.
     fn reconcile(&self, key: Self::Key) -> impl Future<Output = ReconcileResult> + Send;
 
-    /// Returns the priority of a key. Higher priorities are reconciled first.
-    fn priority(&self, _key: &Self::Key) -> i32 {
-        0
+    /// Returns what decides the place of a key in the queue.
+    fn rank(&self, _key: &Self::Key) -> crate::Rank {
+        crate::Rank::default()
     }
 }
 
@@ -123,15 +123,13 @@ impl Runtime {
                 result.unwrap_or(ReconcileResult::Done)
             }
         };
-        let (depth, priority) = (self.metrics.depth(C::NAME), |key: &C::Key| {
-            controller.priority(key)
-        });
+        let depth = self.metrics.depth(C::NAME);
         queue::process(
             queue,
             C::CONCURRENCY,
             &depth,
             &self.stop,
-            priority,
+            |key| controller.rank(key),
             reconcile,
         )
         .await;

@@ -10,9 +10,11 @@ mod controller;
 mod informer;
 mod metrics;
 pub mod queue;
+mod waiting;
 
 pub use blocking::off_worker_thread;
 pub use controller::{Controller, Runtime};
 pub use informer::{Informer, Update};
 pub use metrics::Metrics;
 pub use queue::{ReconcileResult, WorkQueue};
+pub use waiting::Rank;

@@ -4,10 +4,8 @@
 //! wait behind the keys of recent changes, and leave half of the slots free for them. They keep one slot however many changes come.
 
 use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     hash::Hash,
-    ops::Bound,
     sync::Arc,
     time::Duration,
 };
@@ -18,6 +16,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
+
+use crate::waiting::{Rank, Waiting};
 
 /// The longest requeue. An early reconcile does no harm, and a duration that a client wrote could overflow an `Instant`.
 const MAX_REQUEUE: Duration = Duration::from_hours(24);
@@ -112,9 +112,6 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     }
 }
 
-/// The position of a waiting key: higher priority first, then background keys last, then in the order of arrival.
-type Position = (Reverse<i32>, bool, u64);
-
 /// How a reconcile ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReconcileResult {
@@ -132,15 +129,13 @@ pub(crate) async fn process<K, Fut>(
     concurrency: usize,
     depth: &Gauge,
     stop: &CancellationToken,
-    priority: impl Fn(&K) -> i32,
+    rank: impl Fn(&K) -> Rank,
     reconcile: impl Fn(K) -> Fut,
 ) where
     K: Clone + Hash + Ord,
     Fut: Future<Output = ReconcileResult>,
 {
-    let mut waiting = BTreeMap::<Position, K>::new();
-    let mut positions = HashMap::<K, Position>::new();
-    let mut arrivals = 0_u64;
+    let mut waiting = Waiting::new();
     // The running keys, and whether each is a background key.
     let mut running = HashMap::<K, bool>::new();
     let mut timers = RequeueTimers::default();
@@ -149,33 +144,18 @@ pub(crate) async fn process<K, Fut>(
     while !stop.is_cancelled() {
         // Reconciles that find nothing to do never yield, and ten thousand of them would keep a thread from serving requests.
         tokio::task::consume_budget().await;
-        let mut admit = |key: K, is_background: bool| {
-            if let Some(position) = positions.get(&key) {
-                if is_background || !position.1 {
-                    return;
-                }
-                waiting.remove(position);
-            }
-            arrivals += 1;
-            let position = (Reverse(priority(&key)), is_background, arrivals);
-            positions.insert(key.clone(), position);
-            waiting.insert(position, key);
-        };
         for (key, is_background) in queue.take_added() {
-            admit(key, is_background);
+            waiting.add(key, is_background, &rank);
         }
         for (key, deadline) in std::mem::take(&mut *queue.delayed.lock()) {
             timers.set_deadline(key, deadline);
         }
         let now = Instant::now();
         while let Some(key) = timers.pop_expired(now) {
-            admit(key, false);
+            waiting.add(key, false, &rank);
         }
-        while let Some(position) = next_to_start(&waiting, &running, concurrency)
-            && let Some(key) = waiting.remove(&position)
-        {
-            positions.remove(&key);
-            running.insert(key.clone(), position.1);
+        while let Some((key, is_background)) = waiting.take_next(&running, concurrency) {
+            running.insert(key.clone(), is_background);
             timers.cancel(&key);
             reconciles.push(reconcile(key.clone()).map(|result| (key, result)));
         }
@@ -199,38 +179,6 @@ pub(crate) async fn process<K, Fut>(
         }
     }
     while reconciles.next().await.is_some() {}
-}
-
-/// Returns the position of the key that gets a free slot.
-fn next_to_start<K: Eq + Hash>(
-    waiting: &BTreeMap<Position, K>,
-    running: &HashMap<K, bool>,
-    concurrency: usize,
-) -> Option<Position> {
-    // Finds the first key that does not run, among the background keys or the others if `only` says which.
-    let first = |only: Option<bool>| {
-        let mut from = Bound::Unbounded;
-        loop {
-            let (&position, key) = waiting.range((from, Bound::Unbounded)).next()?;
-            let (priority, is_background, _) = position;
-            from = if only == Some(!is_background) {
-                Bound::Excluded((priority, is_background, u64::MAX))
-            } else if running.contains_key(key) {
-                Bound::Excluded(position)
-            } else {
-                return Some(position);
-            };
-        }
-    };
-    if running.len() >= concurrency {
-        None
-    } else if running.len() < concurrency.div_ceil(2) {
-        first(None)
-    } else if running.values().any(|is_background| *is_background) {
-        first(Some(false))
-    } else {
-        first(Some(true)).or_else(|| first(Some(false)))
-    }
 }
 
 /// At most one timer per key, the earliest. A reconcile that starts before the timer expires cancels it.
@@ -306,7 +254,7 @@ mod tests {
             concurrency,
             &Gauge::default(),
             &stop,
-            |_| 0,
+            |_| Rank::default(),
             reconcile,
         )
         .await;
@@ -382,7 +330,10 @@ mod tests {
             1,
             &depth,
             &stop,
-            |key| key % 10,
+            |key| Rank {
+                priority: key % 10,
+                ..Rank::default()
+            },
             move |key| {
                 let mut reconciled = seen.lock();
                 reconciled.push(key);

@@ -615,7 +615,7 @@ impl World {
         };
         let others = self.templates.iter().filter(|(other, _)| *other != name);
         snapshot.neighbours = others
-            .filter_map(|(_, other)| Some(other.rollout.clone()?.object))
+            .filter_map(|(_, other)| Some(other.rollout.clone()?.object.into()))
             .collect();
         let plan = plan(&snapshot, self.wall());
         let next = plan

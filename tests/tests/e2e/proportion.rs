@@ -7,6 +7,8 @@ use super::cost::{counts, create, start_without_agents};
 
 const POLICIES: &str = "/apis/policy.karmada.io/v1alpha1/namespaces/default/propagationpolicies";
 const OVERRIDES: &str = "/apis/policy.karmada.io/v1alpha1/namespaces/default/overridepolicies";
+const STRATEGIES: &str = "/apis/rollout.evenkeel.io/v1alpha1/rolloutstrategies";
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
 fn selectors(name: &str) -> Value {
     json!([{"apiVersion": "apps/v1", "kind": "Deployment", "labelSelector": {"matchLabels": {"app": name}}}])
@@ -36,12 +38,7 @@ async fn add_workloads(control_plane: &ControlPlane, count: usize) {
             "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}}}})
     });
-    create(
-        control_plane,
-        "/apis/apps/v1/namespaces/default/deployments",
-        deployments,
-    )
-    .await;
+    create(control_plane, DEPLOYMENTS, deployments).await;
 }
 
 /// Returns the plans that follow an edit of one workload's policies, and a PriorityClass and a restriction that concern none.
@@ -129,4 +126,108 @@ async fn a_policy_a_class_and_a_restriction_plan_only_what_they_concern() {
     let (few, many) = tokio::join!(plans_for_an_edit(3), plans_for_an_edit(30));
     // The queue joins the two edits into one plan, or does not.
     assert!(many <= few + 3, "{few} plans among 3, and {many} among 30");
+}
+
+/// Adds staged Deployments, and as many that wait for a Secret which no agent applies.
+async fn add_staged_and_waiting(control_plane: &ControlPlane, count: usize) {
+    let strategies = ["common", "unused"].map(|name| {
+        json!({"apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutStrategy", "metadata": {"name": name},
+            "spec": {"stages": [{"name": "all", "labelSelector": {}}]}})
+    });
+    create(control_plane, STRATEGIES, strategies).await;
+    let in_first = json!({"clusterAffinity": {"clusterNames": ["c0"]}});
+    let policies = [
+        ("staged", json!({"rolloutStrategyName": "common"})),
+        ("waiting", json!({"propagateDeps": true})),
+    ];
+    let policies = policies.map(|(name, mut spec)| {
+        spec["resourceSelectors"] = selectors(name);
+        spec["placement"] = in_first.clone();
+        json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": name}, "spec": spec})
+    });
+    create(control_plane, POLICIES, policies).await;
+    let overrides = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "unused"},
+        "spec": {"resourceSelectors": selectors("absent"), "overrideRules": rules(0)}});
+    create(control_plane, OVERRIDES, [overrides]).await;
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "waiting"}});
+    create(
+        control_plane,
+        "/api/v1/namespaces/default/secrets",
+        [secret],
+    )
+    .await;
+    for app in ["staged", "waiting"] {
+        let deployments = (0..count).map(|number| {
+            let name = format!("{app}-{number}");
+            let labels = json!({"name": name});
+            let container = json!({"name": "web", "image": "web:1", "envFrom": [{"secretRef": {"name": app}}]});
+            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "labels": {"app": app}}, "spec": {
+                "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}}})
+        });
+        create(control_plane, DEPLOYMENTS, deployments).await;
+    }
+}
+
+/// Returns the counts of things that concern no workload. A wait must not add to them either.
+async fn counts_for_nothing(size: usize) -> Vec<String> {
+    let control_plane = start_without_agents(2).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    let served = json!({"status": {"apiEnablements": [
+        {"groupVersion": "v1", "resources": [{"name": "secrets", "kind": "Secret"}]},
+        {"groupVersion": "apps/v1", "resources": [{"name": "deployments", "kind": "Deployment"}]},
+    ]}});
+    let response = connection
+        .patch(&format!("{CLUSTERS}/c0/status"), &served)
+        .await
+        .unwrap();
+    assert!(response.code.is_success(), "{}", response.text());
+    add_staged_and_waiting(&control_plane, size).await;
+    let mut found = Vec::new();
+    let mut before = counts(&control_plane).await;
+    for (path, patch) in [
+        (
+            format!("{CLUSTERS}/c0"),
+            json!({"metadata": {"annotations": {"ticket": "7"}}}),
+        ),
+        (
+            format!("{STRATEGIES}/unused"),
+            json!({"spec": {"progressDeadline": "7m"}}),
+        ),
+        (
+            format!("{OVERRIDES}/unused"),
+            json!({"spec": {"overrideRules": rules(7)}}),
+        ),
+    ] {
+        let response = connection.patch(&path, &patch).await.unwrap();
+        assert!(response.code.is_success(), "{}", response.text());
+        let after = counts(&control_plane).await;
+        let [writes, plans, _, decodes] = std::array::from_fn(|index| after[index] - before[index]);
+        found.push(format!(
+            "{path}: {writes} writes, {plans} plans, {decodes} decodes"
+        ));
+        before = after;
+    }
+    let bindings = "/apis/work.karmada.io/v1alpha2/resourcebindings";
+    let all = control_plane.object(bindings).await.unwrap().to_string();
+    assert!(
+        all.contains("waits for Secret waiting to be applied"),
+        "{all}"
+    );
+    for (cluster, expected) in [("c0", 2 * size + 1), ("c1", 0)] {
+        let page = control_plane
+            .object(&format!("{bindings}?view=summary&cluster={cluster}"))
+            .await
+            .unwrap();
+        let surplus = page["items"].as_array().unwrap().len().abs_diff(expected);
+        found.push(format!(
+            "the page of {cluster}: {surplus} bindings too many or too few"
+        ));
+    }
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_concerns_no_workload_costs_as_much_among_ten_times_as_many() {
+    let (few, many) = tokio::join!(counts_for_nothing(2), counts_for_nothing(20));
+    assert_eq!(many, few);
 }

@@ -299,6 +299,11 @@ pub trait Conversion: Send + Sync {
     /// Converts a stored object, which still has the `apiVersion` in which it was written, to this version.
     fn read(&self, object: &mut Value);
 
+    /// Returns a text without which the JSON of a stored object is left out of lists and watches.
+    fn required_text(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns the merge schema of another version, given as `group/version`.
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef>;
     /// Returns the CRD's storage version if only a webhook could convert its objects. This server calls no webhook, so each object

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_store::{ListQuery, Object, Resource, Revision, Scope, Store};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 
 /// Decoded objects by path, each with the revision that it was decoded from.
 type ByPath<T> = HashMap<Arc<str>, (Revision, Arc<T>)>;
@@ -15,6 +16,25 @@ pub struct DecodedCache<T>(Mutex<ByPath<T>>);
 impl<T> Default for DecodedCache<T> {
     fn default() -> Self {
         Self(Mutex::default())
+    }
+}
+
+impl<T: DeserializeOwned> DecodedCache<T> {
+    /// Decodes one object, which stays until [`forget`](Self::forget).
+    pub fn one(&self, object: &Object) -> serde_json::Result<Arc<T>> {
+        if let Some((revision, known)) = self.0.lock().get(&object.key.path)
+            && *revision == object.revision
+        {
+            return Ok(Arc::clone(known));
+        }
+        let decoded = Arc::new(serde_json::from_slice(&object.json)?);
+        let entry = (object.revision, Arc::clone(&decoded));
+        self.0.lock().insert(Arc::clone(&object.key.path), entry);
+        Ok(decoded)
+    }
+
+    pub fn forget(&self, object: &Object) {
+        self.0.lock().remove(&object.key.path);
     }
 }
 

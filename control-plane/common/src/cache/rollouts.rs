@@ -10,7 +10,7 @@ use evenkeel_shared::{
     rollout::{GROUP, RolloutStrategy, StagedRollout},
 };
 use evenkeel_stages::strategy::Strategy;
-use evenkeel_store::{Key, Resource, Store};
+use evenkeel_store::{Key, Object, Resource, Store};
 use serde::de::DeserializeOwned;
 
 /// Returns the store's resource for RolloutStrategies.
@@ -80,24 +80,35 @@ impl TemplateId {
         resource: &Resource,
         refers_to: impl Fn(&T) -> &ObjectReference,
     ) -> serde_json::Result<Option<T>> {
-        let Self {
-            group,
-            kind,
-            namespace,
-            name,
-        } = self;
-        for name in [
-            names::unique_name(group, kind, namespace, name),
-            names::binding_name(kind, name),
-        ] {
-            if let Some(object) = store.get(&Key::new(resource.clone(), self.namespace(), &name)) {
-                let found = serde_json::from_slice(&object.json)?;
-                if Self::of(refers_to(&found)) == *self {
-                    return Ok(Some(found));
-                }
+        for object in self.candidates(store, resource) {
+            let found = serde_json::from_slice(&object.json)?;
+            if self.is(refers_to(&found)) {
+                return Ok(Some(found));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the objects that have one of the names of the template's binding. They may belong to another template.
+    pub fn candidates(
+        &self,
+        store: &Store,
+        resource: &Resource,
+    ) -> impl Iterator<Item = Arc<Object>> {
+        let names = [
+            names::unique_name(&self.group, &self.kind, &self.namespace, &self.name),
+            names::binding_name(&self.kind, &self.name),
+        ];
+        names
+            .into_iter()
+            .filter_map(|name| store.get(&Key::new(resource.clone(), self.namespace(), &name)))
+    }
+
+    pub fn is(&self, reference: &ObjectReference) -> bool {
+        self.name == reference.name
+            && self.namespace == reference.namespace
+            && self.kind == reference.kind
+            && self.group == group_of(&reference.api_version)
     }
 
     /// Returns the template's StagedRollout or ClusterStagedRollout.

@@ -111,7 +111,7 @@ pub struct Snapshot<'a> {
     /// The workloads that any selector of a Service selects, while its selector changes.
     pub pod_labels: Option<Vec<PodLabels>>,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
-    pub neighbours: Vec<StagedRollout>,
+    pub neighbours: Vec<Arc<StagedRollout>>,
     /// By cluster, an object that the template names, and that has to be applied before it starts there.
     pub awaited_dependencies: BTreeMap<String, AwaitedDependency>,
     /// By cluster that the workload leaves, a Service or an Ingress that has an address there, and none where its replacements run.

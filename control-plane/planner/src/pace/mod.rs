@@ -29,6 +29,7 @@ use evenkeel_shared::{
 
 use self::{exit::Exits, floor::Floor, handover::Handover};
 use crate::{
+    input::DependencyState,
     memory::TrackedBinding,
     objects::binding::{self, has},
     observe::{
@@ -45,7 +46,7 @@ use crate::{
 };
 
 /// No event of a template marks the end of another's suspension or stage, so one that waits for that looks again this often.
-const OTHERS_CHECK_SECONDS: i64 = 5;
+pub(crate) const OTHERS_CHECK_SECONDS: i64 = 5;
 
 /// The binding with the replicas that each cluster may have now.
 pub struct Sizes<'a>(Cow<'a, TrackedBinding>);
@@ -327,8 +328,15 @@ impl<'a> Pace<'a> {
         let snapshot = facts.snapshot;
         let observed = facts.observed;
         let rules = facts.rules;
+        // The Work of a dependency wakes the templates that wait for it to be applied.
+        let awaits_without_edge = snapshot.awaited_dependencies.values().any(|awaited| {
+            matches!(
+                awaited.state,
+                DependencyState::Withheld | DependencyState::Hook { .. }
+            )
+        });
         let waits_for_others = !snapshot.frozen_in.is_empty()
-            || !snapshot.awaited_dependencies.is_empty()
+            || awaits_without_edge
             || !self.binding.memory.abandoned.is_empty()
             || !snapshot.earlier_claims.is_empty()
             || self.rival.is_some();

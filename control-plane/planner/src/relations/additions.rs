@@ -170,7 +170,7 @@ pub(super) fn withheld_in(
         let Some(status) = subject
             .source
             .stored_rollout(&workload)?
-            .and_then(|stored| stored.status)
+            .and_then(|stored| stored.status.clone())
         else {
             continue;
         };

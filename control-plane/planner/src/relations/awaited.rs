@@ -30,6 +30,7 @@ use crate::{
     },
     memory::{ByCluster, TrackedBinding},
     objects::binding,
+    pace::OTHERS_CHECK_SECONDS,
 };
 
 /// Returns, for each cluster in which the template or its edit has yet to start, the first object that it waits for.
@@ -85,6 +86,10 @@ pub(super) fn dependencies(
             {
                 let object = subject.title(&key);
                 awaited.insert(cluster.name.clone(), AwaitedDependency { object, state });
+                // No event says that it will never get a binding, as when its policy is deleted first.
+                if dependency.binding.is_none() {
+                    watched.within(OTHERS_CHECK_SECONDS);
+                }
                 watched.awaited.insert(key);
                 break;
             }

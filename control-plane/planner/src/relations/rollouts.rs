@@ -1,6 +1,6 @@
 //! Finds the staged rollouts that include a template, and the objects that its own revisions include.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_render::{
     content::Content,
@@ -174,7 +174,7 @@ pub(super) fn deleted_dependency(
 pub(super) fn neighbours(
     subject: Subject<'_>,
     own: &Rollout,
-) -> Result<Vec<StagedRollout>, ReadError> {
+) -> Result<Vec<Arc<StagedRollout>>, ReadError> {
     let Some(status) = status_of(own).filter(|status| status.is_running()) else {
         return Ok(Vec::new());
     };

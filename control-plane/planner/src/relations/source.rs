@@ -143,7 +143,7 @@ pub trait Source {
     fn rollout(&self, key: &Key, binding: Option<&TrackedBinding>) -> Result<Rollout, ReadError>;
 
     /// Returns a template's rollout without its snapshots.
-    fn stored_rollout(&self, key: &Key) -> Result<Option<StagedRollout>, ReadError>;
+    fn stored_rollout(&self, key: &Key) -> Result<Option<Arc<StagedRollout>>, ReadError>;
 
     /// Returns the templates whose revisions include a template as a dependency.
     fn staged_dependents(&self, key: &Key) -> BTreeSet<Key>;

@@ -40,6 +40,7 @@ struct View {
     source: Option<Arc<dyn Conversion>>,
     /// The cluster whose share of a binding is asked for.
     cluster: String,
+    quoted_cluster: Option<String>,
 }
 
 impl Conversion for View {
@@ -49,6 +50,11 @@ impl Conversion for View {
 
     fn changes_what_is_read(&self) -> bool {
         true
+    }
+
+    /// A binding that does not name a cluster has no share in it. The page leaves out the few others that lack one.
+    fn required_text(&self) -> Option<&str> {
+        self.quoted_cluster.as_deref()
     }
 
     fn store(&self, _: &mut Value) {}
@@ -122,6 +128,7 @@ pub(crate) fn of(unstored: TableSourceFn) -> ViewFn {
             api_version: kind.api_version(),
             source: unstored(kind),
             cluster: query.text("cluster").to_owned(),
+            quoted_cluster: query.get("cluster").map(|name| json!(name).to_string()),
         }))
     })
 }

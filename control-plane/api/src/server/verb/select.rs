@@ -16,6 +16,8 @@ pub(crate) struct Selectors {
     fields: FieldSelector,
     /// Whether fields are read from the object's JSON. A CRD's selectable fields may have changed since the object was indexed.
     by_content: bool,
+    /// What a view requires of the JSON.
+    text: Option<String>,
 }
 
 impl Selectors {
@@ -51,7 +53,12 @@ impl Selectors {
                 .terms
                 .iter()
                 .any(|term| !term.path.starts_with("metadata."));
+        let text = kind
+            .conversion
+            .as_ref()
+            .and_then(|view| view.required_text());
         Ok(Self {
+            text: text.map(str::to_owned),
             labels,
             fields,
             by_content,
@@ -60,19 +67,25 @@ impl Selectors {
 
     /// Returns whether there are no selectors.
     pub(crate) fn is_empty(&self) -> bool {
-        self.labels.is_empty() && self.fields.is_empty()
+        self.labels.is_empty() && self.fields.is_empty() && self.text.is_none()
     }
 
     /// Returns whether no edit can change whether an object matches.
     pub(crate) fn is_by_name(&self) -> bool {
         let mut paths = self.fields.terms.iter().map(|term| term.path.as_str());
         self.labels.is_empty()
+            && self.text.is_none()
             && paths.all(|path| matches!(path, "metadata.name" | "metadata.namespace"))
     }
 
     pub(crate) fn matches(&self, object: &Object) -> bool {
         if self.is_empty() {
             return true;
+        }
+        if let Some(text) = &self.text
+            && memchr::memmem::find(&object.json, text.as_bytes()).is_none()
+        {
+            return false;
         }
         let attributes = &object.attributes;
         let content = if self.by_content {

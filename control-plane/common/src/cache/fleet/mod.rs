@@ -40,6 +40,16 @@ pub type Views = Arc<[Arc<ClusterView>]>;
 /// The topology of a cluster, and the free resources of its nodes if those are reported.
 type ReportedNodes = (Arc<Topology>, Option<Arc<NodeCapacity>>);
 
+/// Identifies the last changes of a cluster that bear on plans. Comparing two views does not show a change that another has undone
+/// between them.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct LastChanges {
+    /// Of anything that each plan reads.
+    pub planned: u64,
+    /// By which the cluster may have become eligible for any template.
+    pub opening: u64,
+}
+
 /// The cache of all Clusters, by name.
 #[derive(Default)]
 pub struct Fleet {
@@ -52,8 +62,8 @@ pub struct Fleet {
     stops: Mutex<Option<Stops>>,
     /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
     changes: AtomicU64,
-    /// The count of `changes` at each cluster's [last opening](Self::last_opening). Lock it after `clusters`.
-    openings: Mutex<HashMap<Arc<str>, u64>>,
+    /// Lock it after `clusters`.
+    last_changes: Mutex<HashMap<Arc<str>, LastChanges>>,
     subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
     /// When each cluster last became Ready, if this process observed the transition.
     ready_since: Mutex<HashMap<Arc<str>, Instant>>,
@@ -162,10 +172,8 @@ impl Fleet {
         i64::try_from(age.as_secs() + 1).ok()
     }
 
-    /// Identifies the last change by which a cluster may have become eligible for any template. Comparing two views does not show that
-    /// if the change has undone another between them.
-    pub fn last_opening(&self, name: &str) -> Option<u64> {
-        self.openings.lock().get(name).copied()
+    pub fn last_changes(&self, name: &str) -> Option<LastChanges> {
+        self.last_changes.lock().get(name).copied()
     }
 
     /// Subscribes to capacity changes. They never move scheduled replicas, but unschedulable workloads are retried on them.
@@ -287,11 +295,8 @@ impl Fleet {
             }
             if !is_alike || capacity_changed {
                 let count = self.changes.fetch_add(1, Ordering::AcqRel);
-                let earlier = before.as_ref().map(|one| &*one.view);
-                if !is_alike
-                    && affected_templates(earlier, Some(&summary.view)) == AffectedTemplates::All
-                {
-                    self.openings.lock().insert(Arc::clone(name), count);
+                if !is_alike {
+                    self.record_change(name, before.as_deref(), &summary, count);
                 }
             }
             (before, summary, is_alike, capacity_changed)
@@ -325,6 +330,25 @@ impl Fleet {
         }
     }
 
+    fn record_change(
+        &self,
+        name: &Arc<str>,
+        before: Option<&ClusterSummary>,
+        after: &ClusterSummary,
+        count: u64,
+    ) {
+        if before.is_some_and(|before| before.is_planned_alike(after)) {
+            return;
+        }
+        let mut last_changes = self.last_changes.lock();
+        let last = last_changes.entry(Arc::clone(name)).or_default();
+        last.planned = count;
+        let earlier = before.map(|before| &*before.view);
+        if affected_templates(earlier, Some(&after.view)) == AffectedTemplates::All {
+            last.opening = count;
+        }
+    }
+
     fn remove(&self, name: &str) {
         self.capacity_reported.lock().remove(name);
         self.ready_since.lock().remove(name);
@@ -334,7 +358,7 @@ impl Fleet {
             *self.views.lock() = None;
             *self.ready_counts.lock() = None;
             *self.stops.lock() = None;
-            self.openings.lock().remove(name);
+            self.last_changes.lock().remove(name);
             clusters.remove_entry(name)
         };
         if let Some((name, _)) = removed {

@@ -82,25 +82,30 @@ impl ClusterSummary {
 
     /// Returns whether the two summaries are equal apart from capacity and topology.
     pub(super) fn eq_ignoring_capacity(&self, other: &Self) -> bool {
+        self.is_planned_alike(other)
+            && self.conditions == other.conditions
+            && self.has_finalizer == other.has_finalizer
+            && self.annotations == other.annotations
+    }
+
+    /// Returns whether the two summaries are equal in what each plan reads, apart from capacity and topology.
+    pub(super) fn is_planned_alike(&self, other: &Self) -> bool {
         let Self {
             uid,
             mode,
-            conditions,
+            conditions: _,
             ready,
             terminating,
-            has_finalizer,
+            has_finalizer: _,
             taints,
-            annotations,
+            annotations: _,
             view,
         } = self;
         *uid == other.uid
             && *mode == other.mode
-            && *conditions == other.conditions
             && *ready == other.ready
             && *terminating == other.terminating
-            && *has_finalizer == other.has_finalizer
             && *taints == other.taints
-            && *annotations == other.annotations
             && view.is_alike(&other.view)
     }
 
@@ -158,7 +163,7 @@ impl Parser {
             self.intern_models(&mut resources.models);
         }
         let mut annotations = partial.metadata.annotations.unwrap_or_default();
-        // It changes all through a download, and each change of a summary plans the cluster's workloads again.
+        // It changes all through a download, and each change of a summary wakes the controllers.
         annotations.remove(evenkeel_shared::backlog::ANNOTATION);
         Ok(ClusterSummary {
             uid: uid.into(),

@@ -28,6 +28,7 @@ mod rollout_metrics;
 mod rollout_watches;
 mod scaling;
 pub mod simulation;
+mod standby;
 mod traffic_inputs;
 mod watches;
 mod writer;
@@ -54,12 +55,11 @@ use evenkeel_planner::{
     relations::{self, index::Edge},
     steady,
 };
-use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
+use evenkeel_runtime::{Rank, ReconcileResult, Runtime, WorkQueue};
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub use self::inputs::{Inputs, PlanningSettings, traffic::templates_behind};
 use self::{
     cooldown::Cooldowns,
     inputs::{
@@ -79,6 +79,10 @@ pub(crate) use self::{
     inputs::traffic::template_entry,
     scaling::{ScaleTarget, reported_obstacle},
     traffic_inputs::Whereabouts,
+};
+pub use self::{
+    inputs::{Inputs, PlanningSettings, traffic::templates_behind},
+    standby::Standby,
 };
 
 /// The number of templates that are reconciled concurrently.
@@ -261,8 +265,11 @@ impl evenkeel_runtime::Controller for Controller {
         self.scheduler.start_informers(runtime).await
     }
 
-    fn priority(&self, key: &TemplateKey) -> i32 {
-        self.scheduler.inputs.queue_priority(key)
+    fn rank(&self, key: &TemplateKey) -> Rank {
+        Rank {
+            priority: self.scheduler.inputs.queue_priority(key),
+            tenant: key.namespace().unwrap_or_default().into(),
+        }
     }
 
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
@@ -505,31 +512,6 @@ impl Controller {
             self.scheduler.reservations.set(key, binding.as_ref());
         }
         self.writer.record_plan(key, snapshot, plan, written).await
-    }
-}
-
-/// Keeps the scheduler of a replica that does not lead current, so that it can serve explanations and simulations.
-pub struct Standby(pub Arc<Scheduler>);
-
-impl evenkeel_runtime::Controller for Standby {
-    type Key = TemplateKey;
-    const NAME: &'static str = "propagation_standby";
-    const CONCURRENCY: usize = 1;
-
-    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
-        self.0.start_informers(runtime).await
-    }
-
-    async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
-        // The leader records the events.
-        self.0.left_behind.take(&key);
-        self.0.repairs.take(&key);
-        let standings = &self.0.inputs.relations.standings;
-        standings.publish(&key, standings.ticket(), None, true);
-        self.0.queue.finish(&key, Outcome::default());
-        self.0.invalidate_explanation(&key);
-        self.0.reservations.follow_binding(&key);
-        ReconcileResult::Done
     }
 }
 

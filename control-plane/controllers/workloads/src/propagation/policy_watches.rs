@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use evenkeel_control_plane_common::cache::restrictions;
-use evenkeel_planner::objects::{policies::Policy, restriction::Restriction};
+use evenkeel_planner::{
+    objects::{policies::Policy, restriction::Restriction},
+    relations::Source as _,
+};
+use evenkeel_render::overrides::Policy as OverridePolicy;
 use evenkeel_shared::{policy::ResourceSelector, quota::FederatedResourceQuota};
 use evenkeel_store::{Event, EventKind, Key, Object, Scope};
 
@@ -111,23 +115,30 @@ impl Scheduler {
         if self.is_synced() {
             self.recent_writes.see_policy(event);
         }
-        self.inputs
-            .overrides
-            .apply(event, |namespace, before, after| {
-                self.enqueue_waiting();
-                // The policy may select a dependency.
-                self.enqueue_staged(namespace);
-                for policy in before.into_iter().chain(after) {
-                    let selectors = &policy.spec.resource_selectors;
-                    if selectors.is_empty() {
-                        self.enqueue_bound(namespace);
-                        if namespace.is_empty() {
-                            self.enqueue_namespaces();
-                        }
-                    } else {
-                        self.enqueue_selected(namespace, selectors);
-                    }
-                }
-            });
+        self.inputs.overrides.apply(event, |_, before, after| {
+            self.enqueue_waiting();
+            for policy in before.into_iter().chain(after) {
+                self.enqueue_overridden(policy);
+            }
+        });
+    }
+
+    pub(super) fn enqueue_overridden(&self, policy: &OverridePolicy) {
+        let selectors = &policy.spec.resource_selectors;
+        if selectors.is_empty() {
+            self.enqueue_bound(&policy.namespace);
+            if policy.namespace.is_empty() {
+                self.enqueue_namespaces();
+            }
+            return;
+        }
+        let mut selected = self.inputs.selected_by(&policy.namespace, selectors);
+        // The overrides of a dependency are part of its dependents' revisions.
+        let dependents: BTreeSet<_> = selected
+            .iter()
+            .flat_map(|key| self.inputs.staged_dependents(key))
+            .collect();
+        selected.extend(dependents);
+        self.queue.add_selected(selected);
     }
 }

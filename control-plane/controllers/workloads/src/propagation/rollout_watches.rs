@@ -2,12 +2,14 @@
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
 use evenkeel_planner::{
+    input::rollouts::strategy_name,
     relations::{
         Source as _, attachment,
         index::{Edge, selectors::PodSelectors},
     },
     revise::rollout::neighbours,
 };
+use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 
@@ -53,18 +55,27 @@ impl Scheduler {
         }
     }
 
-    /// Enqueues the templates that have a rollout in a namespace, or in all namespaces if `namespace` is empty.
-    pub(super) fn enqueue_staged(&self, namespace: &str) {
+    /// Enqueues the templates that have a rollout in a namespace.
+    fn enqueue_staged(&self, namespace: &str) {
         let owners = self.inputs.rollout_index.owners().into_iter();
         self.queue.add_all(
-            self.inputs.keys_of(
-                owners.filter(|owner| namespace.is_empty() || owner.namespace == namespace),
-            ),
+            self.inputs
+                .keys_of(owners.filter(|owner| owner.namespace == namespace)),
         );
     }
 
-    pub(super) fn strategy_changed(&self, _: &Event) {
-        self.enqueue_staged("");
+    /// Reads the bindings from the store, because an index may lack the one that has just been written.
+    pub(super) fn strategy_changed(&self, event: &Event) {
+        let mut owners = self.inputs.rollout_index.owners();
+        let is_concerned = |owner: &TemplateId| match self.inputs.binding_by_id(owner) {
+            Ok(Some(binding)) => strategy_name(&binding) == Some(event.object.key.name()),
+            _ => true,
+        };
+        // At the start, all are enqueued anyway.
+        if self.is_synced() {
+            off_worker_thread(|| owners.retain(is_concerned));
+        }
+        self.queue.add_selected(self.inputs.keys_of(owners));
     }
 
     pub(super) fn snapshot_changed(&self, event: &Event) {
@@ -75,6 +86,7 @@ impl Scheduler {
     }
 
     pub(super) fn rollout_changed(&self, event: &Event) {
+        self.inputs.rollout_index.decoded.forget(&event.object);
         let read = |object: &Object| decode::<StagedRollout>(&object.json).ok();
         let Some(rollout) = read(&event.object) else {
             return;

@@ -187,6 +187,8 @@ struct Inner {
     unbound: BTreeSet<Key>,
     /// The templates for which the loss of a cluster chooses no other.
     without_choice: HashSet<Key>,
+    /// The templates whose placement looks at the topology of nodes.
+    spread_over_nodes: HashSet<Key>,
 }
 
 impl Inner {
@@ -231,6 +233,13 @@ fn has_choice(binding: &TrackedBinding) -> bool {
         || !spec.placement.as_ref().is_none_or(duplicates_everywhere)
 }
 
+pub fn has_topology_spread(binding: &TrackedBinding) -> bool {
+    binding.spec.placement.iter().any(|placement| {
+        !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints
+    })
+}
+
 #[derive(Default)]
 pub struct Presence(RwLock<Inner>);
 
@@ -257,6 +266,11 @@ impl Presence {
             inner.without_choice.remove(key);
         } else {
             inner.without_choice.insert(key.clone());
+        }
+        if binding.is_some_and(has_topology_spread) {
+            inner.spread_over_nodes.insert(key.clone());
+        } else {
+            inner.spread_over_nodes.remove(key);
         }
 
         let own_scope = binding.map(Scope::of);
@@ -310,6 +324,10 @@ impl Presence {
     /// Returns whether a template is in every cluster that it may have, or only follows others.
     pub fn is_without_choice(&self, key: &Key) -> bool {
         self.0.read().without_choice.contains(key)
+    }
+
+    pub fn is_spread_over_nodes(&self, key: &Key) -> bool {
+        self.0.read().spread_over_nodes.contains(key)
     }
 
     /// Returns the workloads of a namespace whose dispatching is suspended in some cluster.

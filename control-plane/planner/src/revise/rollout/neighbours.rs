@@ -8,7 +8,7 @@
 //! 3. While a neighbour has rolled the dependency back, all clusters run the stable revision, which is the one that has that content.
 //!    The stages begin again when the neighbour goes on.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use evenkeel_shared::{
     rollout::{
@@ -59,7 +59,7 @@ fn shared<'a>(
 /// Returns the nearest neighbour of `own` among `others` whose status satisfies `matches`.
 fn find(
     own: &StagedRolloutStatus,
-    others: &[StagedRollout],
+    others: &[Arc<StagedRollout>],
     matches: impl Fn(&StagedRolloutStatus) -> bool,
 ) -> Option<Neighbour> {
     let mut unseen: Vec<_> = others
@@ -87,7 +87,10 @@ fn find(
 }
 
 /// Returns what a revision that has passed its stages waits for by rule 1. Its status names no stage meanwhile.
-pub(super) fn awaited(own: &StagedRolloutStatus, others: &[StagedRollout]) -> Option<Neighbour> {
+pub(super) fn awaited(
+    own: &StagedRolloutStatus,
+    others: &[Arc<StagedRollout>],
+) -> Option<Neighbour> {
     find(own, others, |status| {
         status.has_failed() || !status.stage.is_empty()
     })
@@ -113,9 +116,9 @@ pub(super) fn give_up_superseded(
 /// Returns the workloads that share a changed dependency, each with the stage that it has yet to open.
 pub(super) fn sharing<'a>(
     own: &StagedRolloutStatus,
-    others: &'a [StagedRollout],
+    others: &'a [Arc<StagedRollout>],
 ) -> Vec<(String, Option<&'a str>)> {
-    let with_stage = |other: &'a StagedRollout| {
+    let with_stage = |other: &'a Arc<StagedRollout>| {
         let workload = &other.spec.resource;
         let status = other
             .status
@@ -136,7 +139,11 @@ pub(super) fn sharing<'a>(
 }
 
 /// Applies rule 3 to a running rollout. Returns whether a neighbour is rolled back.
-pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first: &str) -> bool {
+pub(super) fn follow_rollback(
+    draft: &mut Draft,
+    others: &[Arc<StagedRollout>],
+    first: &str,
+) -> bool {
     let status = &mut draft.status;
     let Some(neighbour) = find(status, others, |status| {
         status.phase == Some(RolloutPhase::RolledBack)

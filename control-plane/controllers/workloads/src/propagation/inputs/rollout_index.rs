@@ -7,9 +7,9 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_control_plane_common::cache::rollouts::TemplateId;
+use evenkeel_control_plane_common::cache::{decoded::DecodedCache, rollouts::TemplateId};
 use evenkeel_render::template::group_of;
-use evenkeel_shared::binding::ObjectReference;
+use evenkeel_shared::{binding::ObjectReference, rollout::StagedRollout};
 use evenkeel_store::{Event, EventKind};
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -21,6 +21,8 @@ type Links = HashMap<TemplateId, BTreeMap<Arc<str>, TemplateId>>;
 pub(crate) struct RolloutIndex {
     /// The links from the owners of snapshots to the copied objects, and back.
     links: RwLock<[Links; 2]>,
+    /// The rollouts that the plans of other templates have read since their last change.
+    pub(crate) decoded: DecodedCache<StagedRollout>,
 }
 
 #[derive(Deserialize)]

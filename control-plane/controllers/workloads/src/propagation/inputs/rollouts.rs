@@ -12,6 +12,7 @@ use evenkeel_planner::{
     memory::TrackedBinding,
 };
 use evenkeel_render::content::Content;
+use evenkeel_shared::rollout::StagedRollout;
 use evenkeel_store::{Key, Resource};
 
 use super::{Inputs, decode, index::TemplateKey};
@@ -72,6 +73,25 @@ impl Inputs {
             strategy: strategy.flatten(),
             snapshots,
         })
+    }
+
+    /// Reads the rollout of another template. Each workload that shares a dependency reads those of all the others in each plan.
+    pub(super) fn neighbour_rollout(
+        &self,
+        id: &TemplateId,
+    ) -> Result<Option<Arc<StagedRollout>>, StatusError> {
+        let resource = rollouts::rollouts(id.namespace().is_some());
+        for object in id.candidates(&self.store, &resource) {
+            let rollout = self
+                .rollout_index
+                .decoded
+                .one(&object)
+                .map_err(undecodable)?;
+            if id.is(&rollout.spec.resource) {
+                return Ok(Some(rollout));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn binding_by_id(

@@ -347,13 +347,12 @@ impl Source for Inputs {
             .map_err(unreadable)
     }
 
-    fn stored_rollout(&self, key: &Key) -> Result<Option<StagedRollout>, ReadError> {
+    fn stored_rollout(&self, key: &Key) -> Result<Option<Arc<StagedRollout>>, ReadError> {
         let Some(kind) = self.kind_of(key) else {
             return Ok(None);
         };
-        let stored = id_of(&kind, key).rollout(&self.store);
-        stored
-            .map_err(|error| ReadError(format!("failed to decode the state of a rollout: {error}")))
+        self.neighbour_rollout(&id_of(&kind, key))
+            .map_err(unreadable)
     }
 
     fn staged_dependents(&self, key: &Key) -> BTreeSet<Key> {

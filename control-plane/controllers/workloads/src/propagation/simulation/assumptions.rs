@@ -10,6 +10,7 @@ use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::{
     affected::{AffectedTemplates, affected_templates},
     objects::policies::Policy,
+    relations::index::presence::has_topology_spread,
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_shared::{
@@ -20,7 +21,6 @@ use evenkeel_shared::{
 use evenkeel_store::Key;
 use serde_json::Value;
 
-use super::gaps::has_topology_spread;
 use crate::propagation::{
     Scheduler, decode,
     inputs::{
@@ -183,13 +183,13 @@ impl Assumptions {
         if after.is_alike(before) {
             return;
         }
+        let inputs = &scheduler.inputs;
         self.affected
-            .extend(match affected_templates(Some(before), Some(&after)) {
-                AffectedTemplates::All => scheduler.inputs.index.bound(),
-                AffectedTemplates::PlacedInCluster => {
-                    scheduler.inputs.index.templates_in_cluster(cluster.name())
-                }
-            });
+            .extend(inputs.index.templates_in_cluster(cluster.name()));
+        if affected_templates(Some(before), Some(&after)) == AffectedTemplates::All {
+            self.affected
+                .extend(inputs.open_to(&[Arc::new(after.clone())]));
+        }
         let names = [Arc::from(cluster.name())].into();
         self.affected
             .extend(scheduler.inputs.relations.presence.placed_in(&names));
@@ -216,13 +216,35 @@ impl Assumptions {
             }
         };
         self.losses = losses::apply(&mut self.fleet, lost, nodes);
-        let names: BTreeSet<_> = self
-            .losses
-            .iter()
-            .map(|cluster| cluster.name.as_str())
-            .collect();
-        self.affected
-            .extend(scheduler.inputs.index.templates_in_any(&names));
+        self.add_those_in_losses(scheduler, |names| {
+            let names = names.iter().map(AsRef::as_ref).collect();
+            Vec::from_iter(scheduler.inputs.index.templates_in_any(&names))
+        });
+    }
+
+    /// Adds the templates that are in the lost clusters according to `templates_in`. As in a real fleet, a cluster that only loses
+    /// nodes moves no replica that has its place, except for a topology spread.
+    fn add_those_in_losses(
+        &mut self,
+        scheduler: &Scheduler,
+        templates_in: impl Fn(&BTreeSet<Arc<str>>) -> Vec<TemplateKey>,
+    ) {
+        let mut lost = BTreeSet::new();
+        let mut shrunk = BTreeSet::new();
+        for cluster in &self.losses {
+            let names = if cluster.lost { &mut lost } else { &mut shrunk };
+            names.insert(Arc::from(cluster.name.as_str()));
+        }
+        if !lost.is_empty() {
+            self.affected.extend(templates_in(&lost));
+        }
+        if !shrunk.is_empty() {
+            let presence = &scheduler.inputs.relations.presence;
+            let waiting = BTreeSet::from_iter(scheduler.reservations.waiting());
+            let mut templates = templates_in(&shrunk);
+            templates.retain(|key| presence.is_spread_over_nodes(key) || waiting.contains(key));
+            self.affected.extend(templates);
+        }
     }
 
     /// Adds the workloads that the losses move although they have no Work there: those that wait for their stage or for a purge, and
@@ -231,13 +253,8 @@ impl Assumptions {
         if self.losses.is_empty() {
             return;
         }
-        let names = self
-            .losses
-            .iter()
-            .map(|cluster| Arc::from(cluster.name.as_str()))
-            .collect();
-        self.affected
-            .extend(scheduler.inputs.relations.presence.placed_in(&names));
+        let presence = &scheduler.inputs.relations.presence;
+        self.add_those_in_losses(scheduler, |names| presence.placed_in(names));
         self.unblocked = waiting_for_spread(scheduler)
             .filter(|key| !self.affected.contains(key))
             .collect();

@@ -16,6 +16,7 @@ use evenkeel_planner::{
         binding::{is_placed_in, share},
         quota::QUOTA_EXCEEDED,
     },
+    relations::index::presence::has_topology_spread,
 };
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
@@ -25,13 +26,6 @@ use evenkeel_shared::{
 
 /// The most clusters that a sentence names.
 const MAX_NAMES: usize = 5;
-
-pub(super) fn has_topology_spread(binding: &TrackedBinding) -> bool {
-    binding.spec.placement.iter().any(|placement| {
-        !placement.topology_spread_constraints.is_empty()
-            || placement.inherit_topology_spread_constraints
-    })
-}
 
 /// Returns the workloads that are divided by capacity, and whose unplaced replicas may fit into a cluster beside the `gains` of others.
 fn fitting_later(
