@@ -128,12 +128,14 @@ impl Controller {
             })
             .collect();
         let mut failure = None;
+        let namespace = key.namespace().unwrap_or_default();
+        let work = names::unique_name(self.quotas.group, self.quotas.kind, namespace, key.name());
         for cluster in self.fleet.names() {
             let index = assignments
                 .iter()
                 .position(|assignment| *assignment.cluster_name == *cluster);
             let hard = index.map(|index| &assignments[index].hard);
-            match (self.reconcile_work(key, &cluster, hard).await, index) {
+            match (self.reconcile_work(key, &work, &cluster, hard).await, index) {
                 (Ok(reported), Some(index)) => {
                     let amounts = |field: &str| {
                         ResourceList::deserialize(&reported[field]).unwrap_or_default()
@@ -194,16 +196,16 @@ impl Controller {
     async fn reconcile_work(
         &self,
         quota: &Key,
+        name: &str,
         cluster: &str,
         hard: Option<&ResourceList>,
     ) -> Result<Value, StatusError> {
         let namespace = quota.namespace().unwrap_or_default();
-        let name = names::unique_name(self.quotas.group, self.quotas.kind, namespace, quota.name());
         let work_namespace = names::execution_namespace(cluster);
         let stored = self.store.get(&Key::new(
             self.works.resource(),
             Some(&work_namespace),
-            &name,
+            name,
         ));
         let current: Option<Value> = stored.as_deref().map(decode).transpose()?;
         let is_terminating = current
@@ -226,12 +228,7 @@ impl Controller {
             (Some(_), None) if self.is_stopped(cluster) => {}
             (Some(_), None) => {
                 self.client
-                    .delete(
-                        &self.works,
-                        work_namespace,
-                        &name,
-                        &Preconditions::default(),
-                    )
+                    .delete(&self.works, work_namespace, name, &Preconditions::default())
                     .await?;
             }
             (None, Some(manifests)) => {

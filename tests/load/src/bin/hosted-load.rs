@@ -3,22 +3,20 @@
 use std::{
     collections::{BTreeMap, HashMap},
     process::ExitCode,
-    sync::Arc,
     time::Duration,
 };
 
 use clap::Parser;
+use evenkeel_load::hosted::{HOSTED, ServedCloud};
 use evenkeel_shared::hosted::Provider;
 use evenkeel_tests::{
-    clock::now,
-    cloud::{Cloud, Fault, Kind, LoggedRequest, Settings, variables},
+    cloud::{Cloud, Fault, Kind, LoggedRequest},
     fleet::gauge::Gauge,
     harness::{ControlPlane, Timings},
+    targets::LoadError,
 };
 use jiff::Timestamp;
-use serde_json::{Value, json};
-use tokio::{net::TcpListener, time::Instant};
-use tokio_util::sync::CancellationToken;
+use tokio::time::Instant;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -37,45 +35,6 @@ struct Flags {
     /// How long EKS hangs, and how long it throttles.
     #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
     trouble: Duration,
-}
-
-const REGIONS: [&str; 3] = ["eu-west-1", "us-east-2", "ap-south-1"];
-const HOSTED: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters";
-
-fn config(provider: Provider, name: &str, region: &str) -> Value {
-    match provider {
-        Provider::Aks => json!({
-            "clusterName": name, "resourceGroup": region, "resourceLocation": region, "imported": false,
-            "tags": {"a": "b"}, "nodePools": [{"name": "blue", "mode": "System", "count": 1}],
-        }),
-        Provider::Eks => json!({
-            "displayName": name, "region": region, "imported": false, "tags": {"a": "b"},
-            "subnets": ["subnet-0a", "subnet-0b"], "serviceRole": "arn:aws:iam::111122223333:role/eks",
-        }),
-        Provider::Gke => json!({
-            "clusterName": name, "projectID": "p", "region": region, "imported": false,
-            "labels": {"a": "b"}, "nodePools": [{"name": "blue", "initialNodeCount": 1}],
-        }),
-    }
-}
-
-/// Builds the spec of an imported cluster: the fields of `config` that identify it, and one managed field.
-fn imported_spec(provider: Provider, mut config: Value) -> Value {
-    let kept = [
-        "clusterName",
-        "displayName",
-        "region",
-        "resourceGroup",
-        "resourceLocation",
-        "projectID",
-        "tags",
-        "labels",
-    ];
-    if let Some(fields) = config.as_object_mut() {
-        fields.retain(|name, _| kept.contains(&name.as_str()));
-        fields.insert("imported".into(), true.into());
-    }
-    json!({provider.config_field(): config})
 }
 
 /// Returns the provider and cluster name if `request` is the GET that starts a refresh.
@@ -142,21 +101,13 @@ impl RefreshStats {
 }
 
 async fn import_clusters(
-    cloud: &Cloud,
+    served: &ServedCloud,
     control_plane: &ControlPlane,
     count: usize,
-) -> Result<(), Box<dyn std::error::Error>> {
+) -> Result<(), LoadError> {
     let mut connection = control_plane.admin_endpoint().connect().await?;
     for i in 0..count {
-        let provider = Provider::ALL[i % 3];
-        let name = format!("{}-{i}", provider.name().to_lowercase());
-        let config = config(provider, &name, REGIONS[i / 3 % 3]);
-        cloud.seed_cluster(provider, &config)?;
-        let object = json!({
-            "apiVersion": "hosted.evenkeel.io/v1alpha1", "kind": "HostedCluster", "metadata": {"name": name},
-            "spec": imported_spec(provider, config),
-        });
-        let response = connection.post(HOSTED, &object).await?;
+        let response = connection.post(HOSTED, &served.seed(i)?).await?;
         if !response.code.is_success() {
             return Err(response.text().into());
         }
@@ -176,35 +127,16 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
-    let cloud = Cloud::new(Settings {
-        cluster: Duration::ZERO,
-        group: Duration::ZERO,
-        page: 100,
-        keys: BTreeMap::from([("AKIATESTCLOUD".into(), "secret".into())]),
-        applications: BTreeMap::new(),
-        clock: Arc::new(now),
-    });
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let mut variables = variables(listener.local_addr()?);
-    // Ambient credentials for the simulated cloud.
-    for (name, value) in [
-        ("AWS_ACCESS_KEY_ID", "AKIATESTCLOUD"),
-        ("AWS_SECRET_ACCESS_KEY", "secret"),
-        ("AZURE_SUBSCRIPTION_ID", "s"),
-        ("AZURE_POD_IDENTITY_AUTHORITY_HOST", &variables[0].1.clone()),
-    ] {
-        variables.push((name.to_owned(), value.to_owned()));
-    }
-    let stop = CancellationToken::new();
-    let served = tokio::spawn(cloud.clone().serve(listener, stop.clone()));
+async fn run(flags: Flags) -> Result<bool, LoadError> {
+    let served = ServedCloud::start().await?;
+    let cloud = &served.cloud;
     let interval = humantime::format_duration(flags.interval);
     let flag = format!("--hosted-refresh-interval={interval}");
     let mut control_plane =
-        ControlPlane::start_with_env(variables, Timings::DEFAULT, &[&flag]).await;
-    import_clusters(&cloud, &control_plane, flags.clusters).await?;
+        ControlPlane::start_with_env(served.variables.clone(), Timings::DEFAULT, &[&flag]).await;
+    import_clusters(&served, &control_plane, flags.clusters).await?;
     let mut settled = RefreshStats::default();
-    settled.observe(&cloud, 2 * flags.interval).await;
+    settled.observe(cloud, 2 * flags.interval).await;
     println!(
         "{} clusters refreshed every {interval}, after two intervals:",
         flags.clusters
@@ -212,7 +144,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
 
     let gauge = Gauge::start(control_plane.process().pid());
     let mut quiet = RefreshStats::after(&settled);
-    quiet.observe(&cloud, flags.interval).await;
+    quiet.observe(cloud, flags.interval).await;
     let cost = gauge.read();
     let refreshes = quiet.seconds.values().sum::<usize>();
     let mean = refreshes as f64 / flags.interval.as_secs_f64();
@@ -253,7 +185,7 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
             seconds: (kind == Kind::Late).then_some(3_600),
         });
         let mut degraded = RefreshStats::after(&before);
-        degraded.observe(&cloud, flags.trouble).await;
+        degraded.observe(cloud, flags.trouble).await;
         cloud.clear_faults();
         println!(
             "EKS {name} for {}:",
@@ -267,7 +199,5 @@ async fn run(flags: Flags) -> Result<bool, Box<dyn std::error::Error>> {
             longest(&degraded).is_some_and(|gap| gap <= flags.interval + Duration::from_secs(2));
         before = degraded;
     }
-    stop.cancel();
-    served.await?;
     Ok(good)
 }

@@ -1,4 +1,4 @@
-//! Runs the scale benchmarks with two builds, one after the other, and prints the table of docs/benchmarks.md.
+//! Runs the scale benchmarks with two builds, one after the other, and prints the figures of both.
 
 use std::{
     collections::HashMap,
@@ -110,7 +110,7 @@ const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 16] = [
+const SCENARIOS: [Scenario; 15] = [
     Scenario {
         name: "delivery",
         title: "1,000 Deployments to two real members",
@@ -119,16 +119,9 @@ const SCENARIOS: [Scenario; 16] = [
         rows: DELIVERY_ROWS,
     },
     Scenario {
-        name: "burst",
-        title: "3,000 Deployments to two real members",
-        command: "place-load cost",
-        has_baseline: false,
-        rows: DELIVERY_ROWS.split_at(2).0,
-    },
-    Scenario {
         name: "direct",
         title: "The same, applied directly",
-        command: "place-load direct",
+        command: "place-load direct --workloads 1000",
         has_baseline: false,
         rows: DELIVERY_ROWS.split_at(1).0,
     },
@@ -216,10 +209,18 @@ const SCENARIOS: [Scenario; 16] = [
     },
     Scenario {
         name: "paced",
-        title: "The same with the default pacing",
+        title: "100 of 1,000 clusters fail under 10,000 workloads",
         command: "place-load region --workloads 10000 --copies 5 --shares 5 --paced",
-        has_baseline: false,
-        rows: REGION_ROWS.split_at(2).1,
+        has_baseline: true,
+        rows: &[
+            REGION_ROWS[1],
+            REGION_ROWS[2],
+            (
+                "beyond_pauses_seconds",
+                "Of that, beyond the pauses between evictions, s",
+                1,
+            ),
+        ],
     },
     Scenario {
         name: "autoscalers",

@@ -4,6 +4,7 @@
 use std::{process::Command, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use evenkeel_load::hosted::ServedCloud;
 use evenkeel_tests::{
     clock,
     fleet::objects::{CLUSTERS, LEASES, lease, renewal},
@@ -14,7 +15,7 @@ use evenkeel_tests::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 use http_body_util::BodyExt as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::{sync::Mutex, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,6 +30,10 @@ const GRACE: Duration = Duration::from_mins(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 /// A paced reconcile waits for up to 2.5 s.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
+const SHORT_REST: Duration = Duration::from_millis(100);
+/// How long bulk work has run when a row begins beside it.
+const HEAD_START: Duration = Duration::from_millis(100);
+const AWAIT_INTERVAL: Duration = Duration::from_millis(5);
 const WRITERS: usize = 8;
 
 pub struct Fleet {
@@ -44,7 +49,8 @@ pub struct Fleet {
     /// A measurement holds it, so that no lease is renewed meanwhile.
     silence: Arc<Mutex<()>>,
     _renewals: AbortOnDropHandle<()>,
-    backups: Folder,
+    cloud: ServedCloud,
+    files: Folder,
 }
 
 fn accepted(response: WireResponse) -> Result<WireResponse, LoadError> {
@@ -79,8 +85,9 @@ async fn join(connection: &mut Connection, cluster: &Value) -> Result<(), LoadEr
     Ok(())
 }
 
-/// Reports all Works of a cluster as healthy.
-async fn report(endpoint: &Endpoint, cluster: usize) -> Result<(), LoadError> {
+/// Reports all Works of a cluster as healthy. Returns how many were not.
+async fn report(endpoint: &Endpoint, cluster: usize) -> Result<usize, LoadError> {
+    let mut reported = 0;
     let mut connection = endpoint.connect().await?;
     let name = objects::cluster_name(cluster);
     let works = format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{name}/works");
@@ -92,8 +99,9 @@ async fn report(endpoint: &Endpoint, cluster: usize) -> Result<(), LoadError> {
         let name = work["metadata"]["name"].as_str().unwrap_or_default();
         let path = format!("{works}/{name}/status");
         accepted(connection.patch(&path, &objects::report(work)).await?)?;
+        reported += 1;
     }
-    Ok(())
+    Ok(reported)
 }
 
 async fn renew_leases(
@@ -124,8 +132,11 @@ impl Fleet {
             "--failover",
             "--failover-toleration=1s",
             "--failover-interval=1ms",
+            "--hosted-refresh-interval=1h",
         ];
-        let mut control_plane = ControlPlane::start_with(timings, &flags).await;
+        let cloud = ServedCloud::start().await?;
+        let mut control_plane =
+            ControlPlane::start_with_env(cloud.variables.clone(), timings, &flags).await;
         let endpoint = Endpoint {
             deadline: Duration::from_mins(5),
             ..control_plane.admin_endpoint()
@@ -151,7 +162,8 @@ impl Fleet {
             resting_cores: 0.0,
             silence,
             _renewals: AbortOnDropHandle::new(renewals),
-            backups: Folder::new(),
+            cloud,
+            files: Folder::new(),
         };
         fleet.populate(teams).await?;
         fleet.calibrate().await?;
@@ -186,7 +198,7 @@ impl Fleet {
             let reports = stream::iter(0..clusters).map(|cluster| report(endpoint, cluster));
             reports
                 .buffer_unordered(WRITERS)
-                .try_collect::<()>()
+                .try_collect::<Vec<_>>()
                 .await?;
         }
         self.meter
@@ -230,6 +242,10 @@ impl Fleet {
                 .wait_for_rest(&mut self.admin, SETTLED_AFTER)
                 .await?;
         }
+        if let Some(step) = &row.bulk {
+            self.take(step).await?;
+            tokio::time::sleep(HEAD_START).await;
+        }
         let memory = self.meter.reset_peak()?;
         let before = self.meter.used()?;
         let began = Instant::now();
@@ -244,16 +260,20 @@ impl Fleet {
             ended = written.unwrap_or(ended);
         }
         let used = self.meter.used()?.saturating_sub(before + at_rest);
-        Ok(Cost {
+        let cost = Cost {
             processor_milliseconds: used.as_secs_f64() * 1e3,
             wait_milliseconds: (ended - began).as_secs_f64() * 1e3,
             megabytes: self.meter.peak()?.saturating_sub(memory) as f64 / 1e6,
-        })
+        };
+        // The next row must not pay for what this one has left running.
+        self.meter
+            .wait_for_rest(&mut self.admin, SHORT_REST)
+            .await?;
+        Ok(cost)
     }
 
     async fn take(&mut self, step: &Step) -> Result<(), LoadError> {
         let admin = &mut self.admin;
-        let backup = self.backups.path().join("backup");
         match step {
             Step::Create(all) => create_all(admin, all).await?,
             Step::Join(cluster) => join(admin, cluster).await?,
@@ -273,20 +293,31 @@ impl Fleet {
                 events.frame().await.ok_or("the watch has ended")??;
             }
             Step::Command(words) => self.command(words)?,
-            Step::Backup => self.command(&format!("backup --to {}", backup.display()))?,
-            Step::Restore => {
-                let mut restore = Command::new(program("evenkeel-control-plane"));
-                restore.arg("restore").arg("--from").arg(backup);
-                restore
-                    .arg("--data-dir")
-                    .arg(self.backups.path().join("restored"));
-                run(&mut restore)?;
+            Step::Save(all) => {
+                let list = json!({"apiVersion": "v1", "kind": "List", "items": all});
+                self.files.write("manifest.json", &list.to_string());
             }
-            Step::ReportTeam => {
-                for cluster in 0..CLUSTERS_PER_TEAM {
-                    report(&self.endpoint, cluster).await?;
+            Step::Import(numbers) => {
+                for number in numbers.clone() {
+                    create_all(admin, &[self.cloud.seed(number)?]).await?;
                 }
             }
+            Step::Await(path, text) => {
+                while !accepted(admin.get(path).await?)?.text().contains(text) {
+                    tokio::time::sleep(AWAIT_INTERVAL).await;
+                }
+            }
+            Step::Restore => run(&mut self.program("restore --from backup --data-dir restored"))?,
+            Step::ReportTeam => loop {
+                self.meter.wait_for_rest(admin, SETTLED_AFTER).await?;
+                let mut reported = 0;
+                for cluster in 0..CLUSTERS_PER_TEAM {
+                    reported += report(&self.endpoint, cluster).await?;
+                }
+                if reported == 0 {
+                    break;
+                }
+            },
             Step::Settle => drop(self.meter.wait_for_rest(admin, SETTLED_AFTER).await?),
             Step::EndWarmUp => {
                 tokio::time::sleep_until(
@@ -304,9 +335,16 @@ impl Fleet {
         Ok(())
     }
 
-    fn command(&self, words: &str) -> Result<(), LoadError> {
+    fn program(&self, words: &str) -> Command {
         let mut command = Command::new(program("evenkeel-control-plane"));
-        command.args(words.split(' '));
+        command
+            .args(words.split(' '))
+            .current_dir(self.files.path());
+        command
+    }
+
+    fn command(&self, words: &str) -> Result<(), LoadError> {
+        let mut command = self.program(words);
         run(command
             .arg("--kubeconfig")
             .arg(self.control_plane.admin_kubeconfig()))

@@ -13,7 +13,7 @@ use evenkeel_tests::targets::{LoadError, MissedTargets, report_outcome};
 use self::{
     fleet::Fleet,
     meter::Cost,
-    rows::{Growth, Row},
+    rows::{Growth, PLAN_ALL, Row},
 };
 
 /// A row counts as within its target up to this factor.
@@ -35,29 +35,29 @@ struct Flags {
     names: Vec<String>,
 }
 
-/// Returns the rows that are wanted, each with its cost.
-async fn measure(flags: &Flags, teams: usize) -> Result<Vec<(Row, Cost)>, LoadError> {
+/// Returns the rows that are wanted, each with its cost unless it has failed.
+async fn measure(flags: &Flags, teams: usize) -> Result<Vec<(Row, Option<Cost>)>, LoadError> {
     let mut fleet = Fleet::start(teams).await?;
     let mut measured = Vec::new();
     for row in rows::all(teams) {
         if !flags.names.is_empty() && !flags.names.iter().any(|name| row.name.contains(name)) {
             continue;
         }
-        let cost = fleet
-            .measure(&row)
-            .await
-            .map_err(|error| format!("{}: {error}", row.name))?;
-        eprintln!("{teams} teams: {}: {cost:.0?}", row.name);
-        measured.push((row, cost));
+        let cost = fleet.measure(&row).await;
+        match &cost {
+            Ok(cost) => eprintln!("{teams} teams: {}: {cost:.0?}", row.name),
+            Err(error) => eprintln!("{teams} teams: {}: {error}", row.name),
+        }
+        measured.push((row, cost.ok()));
     }
     Ok(measured)
 }
 
-/// Returns the targets that a row misses.
-fn misses(row: &Row, usual: &Cost, large: &Cost) -> Vec<&'static str> {
+/// Returns the targets that a row misses. `plan_all` is the cost of that row in the larger fleet, if it was measured.
+fn misses(row: &Row, usual: &Cost, large: &Cost, plan_all: Option<&Cost>) -> Vec<&'static str> {
     let factor = match row.growth {
         Growth::OneObject => 1.5,
-        Growth::Fleet | Growth::Question => 12.0,
+        Growth::Fleet | Growth::Question | Growth::Survey => 12.0,
     };
     let mut missed = Vec::new();
     if large.processor_milliseconds
@@ -71,6 +71,12 @@ fn misses(row: &Row, usual: &Cost, large: &Cost) -> Vec<&'static str> {
     if row.growth == Growth::Question && large.wait_milliseconds > TOLERANCE * ANSWER_MILLISECONDS {
         missed.push("wait");
     }
+    if row.growth == Growth::Survey
+        && let Some(plan_all) = plan_all
+        && large.processor_milliseconds > TOLERANCE * 10.0 * plan_all.processor_milliseconds
+    {
+        missed.push("ten plans of every workload");
+    }
     missed
 }
 
@@ -82,9 +88,16 @@ async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         "| What | Processor time, ms | Wait, ms | Memory, MB | Misses |\n|---|---|---|---|---|"
     );
     let mut missed = MissedTargets::new();
+    let plan_all = large.iter().find(|(row, _)| row.name == PLAN_ALL);
+    let plan_all = plan_all.and_then(|(_, cost)| cost.as_ref());
     for ((row, usual), (_, large)) in usual.iter().zip(&large) {
+        let (Some(usual), Some(large)) = (usual, large) else {
+            println!("| {} | | | | failed |", row.name);
+            missed.push(format!("{}: failed", row.name));
+            continue;
+        };
         let both = |figure: fn(&Cost) -> f64| format!("{:.0}, {:.0}", figure(usual), figure(large));
-        let misses = misses(row, usual, large).join(", ");
+        let misses = misses(row, usual, large, plan_all).join(", ");
         println!(
             "| {} | {} | {} | {} | {misses} |",
             row.name,

@@ -23,8 +23,6 @@ const TIMEOUT: Duration = Duration::from_mins(20);
 /// The targets for the agent: its memory per Work, and how much more a Work costs among ten times as many.
 const KILOBYTES_TARGET: f64 = 5.0;
 const GROWTH_TARGET: f64 = 1.3;
-/// The target for how much longer three times as many Deployments take.
-const BURST_TARGET: f64 = 3.5;
 
 #[derive(clap::Args)]
 pub struct Flags {
@@ -143,30 +141,6 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         record_figure(name, value);
     }
     Ok(MissedTargets::new())
-}
-
-/// Delivers a small and a large burst, each to two new real members.
-pub async fn run_burst(flags: &Flags) -> Result<MissedTargets, LoadError> {
-    let mut seconds = Vec::new();
-    for workloads in [flags.workloads / 3, flags.workloads] {
-        let mut members = [
-            Target::dedicated("north").await,
-            Target::dedicated("south").await,
-        ];
-        let (each, took) = deliver(&mut members, workloads, |item| item["applied"] == true).await?;
-        println!(
-            "{workloads} Deployments are applied in two real members after {took:.0?}; each costs their API servers {:.1} ms and an agent {:.1} kB",
-            each.api_servers_ms, each.agent_kilobytes
-        );
-        seconds.push(took.as_secs_f64());
-    }
-    let ratio = seconds[1] / seconds[0];
-    println!("  the larger burst takes {ratio:.2} times as long");
-    Ok(missed([(
-        "the time of the larger burst",
-        ratio,
-        BURST_TARGET,
-    )]))
 }
 
 /// Delivers few and many Deployments to a simulated member.

@@ -12,6 +12,8 @@ use crate::{LoadError, MissedTargets, objects, scale};
 
 /// The target for the time of the failover, as a multiple of that of the first placement.
 const TARGET: f64 = 2.0;
+/// The default time between two evictions, for every ten Ready clusters.
+const PAUSE_SECONDS: f64 = 2.0;
 
 #[derive(clap::Args)]
 pub struct RegionFlags {
@@ -66,6 +68,11 @@ pub async fn run(flags: &RegionFlags) -> Result<MissedTargets, LoadError> {
     record_figure("first_seconds", first);
     record_figure("affected", affected as f64);
     record_figure("failover_seconds", failover);
+    if flags.paced {
+        let ready_clusters = 0.9 * flags.fleet.clusters as f64;
+        let pauses = affected as f64 * PAUSE_SECONDS / (ready_clusters / 10.0);
+        record_figure("beyond_pauses_seconds", failover - pauses);
+    }
     let is_missed = !flags.paced && failover > TARGET * first;
     Ok(Vec::from_iter(is_missed.then(|| {
         format!("the failover takes more than {TARGET} times as long as the first placement")

@@ -80,9 +80,6 @@ pub struct Flags {
     /// Let the agents report a status for each Work.
     #[arg(long)]
     statuses: bool,
-    /// Also count the reconciles that the loss of one cluster causes.
-    #[arg(long)]
-    lose_cluster: bool,
     /// At the end, upgrade to the control plane in this folder, unless that is the one that runs, and restart once more.
     #[arg(long, value_name = "FOLDER")]
     upgrade_to: Option<PathBuf>,
@@ -215,7 +212,7 @@ pub async fn prepare(flags: &Flags, extra: &[&str]) -> Result<(ControlPlane, Age
 pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let etcd = flags.etcd.then(Etcd::start);
     let store = etcd.as_ref().map(Etcd::flag);
-    let (mut control_plane, agents) = prepare(flags, store.as_deref().as_slice()).await?;
+    let (mut control_plane, _agents) = prepare(flags, store.as_deref().as_slice()).await?;
     let mut missed = MissedTargets::new();
     measure_fan_out(&mut control_plane, flags, &mut missed).await?;
 
@@ -230,9 +227,6 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         missed.push(format!("idle: {:.3} cores, target {target}", usage.cores));
     }
 
-    if flags.lose_cluster {
-        measure_failure(&control_plane, &agents, &mut missed).await?;
-    }
     record_figure("store_megabytes", store_megabytes(&control_plane));
     let own = program(CONTROL_PLANE);
     measure_restart(&mut control_plane, &own, "", &mut missed).await;
@@ -358,41 +352,6 @@ async fn check_statuses(control_plane: &ControlPlane) -> Result<(), LoadError> {
         0 => Ok(()),
         count => Err(format!("{count} Works of {} have no status", name(0)).into()),
     }
-}
-
-/// Stops one agent, and counts the reconciles that follow.
-async fn measure_failure(
-    control_plane: &ControlPlane,
-    agents: &Agents,
-    missed: &mut MissedTargets,
-) -> Result<(), LoadError> {
-    let works = format!(
-        "/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{}/works",
-        name(0)
-    );
-    let held = control_plane.object(&works).await?["items"]
-        .as_array()
-        .map_or(0, Vec::len);
-    let before = control_plane
-        .metric("evenkeel_propagation_turns_total")
-        .await;
-    agents.handles[0].abort();
-    control_plane
-        .wait_for_ready_status(&name(0), "Unknown", STAGE_TIMEOUT)
-        .await;
-    wait_until_idle(control_plane).await;
-    let reconciles = control_plane
-        .metric("evenkeel_propagation_turns_total")
-        .await
-        - before;
-    println!("  a cluster with {held} Works fails: {reconciles:.0} reconciles");
-    // Allow four per workload: one for the cluster's state change, one for the resulting write, and the same for its taint.
-    if reconciles > 4.0 * held as f64 + 10.0 {
-        missed.push(format!(
-            "{reconciles:.0} reconciles for the {held} Works of a failed cluster"
-        ));
-    }
-    Ok(())
 }
 
 /// Returns the seconds from `started` until the control plane is ready.

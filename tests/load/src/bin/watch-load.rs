@@ -2,6 +2,7 @@
 
 use std::{
     iter::once,
+    process::ExitCode,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -9,10 +10,11 @@ use std::{
     time::Duration,
 };
 
+use clap::Parser;
 use evenkeel_tests::{
     fleet::gauge::Gauge,
-    harness::{ControlPlane, eventually},
-    targets::{LoadError, MissedTargets, check_target},
+    harness::{ControlPlane, Timings, eventually},
+    targets::{LoadError, MissedTargets, check_target, report_outcome},
     wire::Connection,
 };
 use http::{Method, StatusCode};
@@ -21,8 +23,13 @@ use memchr::{memchr, memmem::Finder, memrchr};
 use serde_json::json;
 use tokio::{task::JoinSet, time::Instant};
 
-#[derive(clap::Args)]
-pub struct Flags {
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Starts a control plane, and measures how late events reach many watchers. Exits with 1 if a target is missed.
+#[derive(Parser)]
+#[command(version, about)]
+struct Flags {
     /// Number of watchers.
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
@@ -124,10 +131,7 @@ fn config_maps_path(namespace: usize) -> String {
     format!("/api/v1/namespaces/w{namespace}/configmaps")
 }
 
-pub async fn run(
-    control_plane: &mut ControlPlane,
-    flags: &Flags,
-) -> Result<MissedTargets, LoadError> {
+async fn run(control_plane: &mut ControlPlane, flags: &Flags) -> Result<MissedTargets, LoadError> {
     prepare(control_plane, flags).await?;
     let latencies = Arc::new(EventLatencies::new());
     let before = control_plane.process().resident();
@@ -291,4 +295,11 @@ fn expected(flags: &Flags, written: u64) -> u64 {
             per_namespace(written) * per_namespace(flags.watchers as u64)
         })
         .sum()
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let flags = Flags::parse();
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    report_outcome("watch-load", run(&mut control_plane, &flags).await)
 }

@@ -1,0 +1,3 @@
+//! What several load programs need.
+
+pub mod hosted;
