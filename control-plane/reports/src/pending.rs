@@ -36,7 +36,7 @@ fn of_works(
     let is_resumed = |cluster: &str| resumed.contains(cluster);
     let mut changes = reader
         .scheduler()?
-        .pending_changes(&is_resumed, is_confirmed, now);
+        .pending_changes(resumed, is_confirmed, now);
     let is_wanted = |work: &Object| {
         if has_confirmation(work) {
             return is_confirmed;

@@ -1,9 +1,10 @@
 //! The checks of each cluster and its agent.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use evenkeel_control_plane_common::clock;
 use evenkeel_control_plane_identity::registration::cluster_record::EXPIRY_ANNOTATION;
+use evenkeel_member::watcher::escape;
 use evenkeel_shared::{
     identity::{
         AGENT_ROLES_ANNOTATION, AGENT_VERSION_ANNOTATION, IGNORED_SPEC_ANNOTATION, NARROWED_ROLES,
@@ -165,27 +166,37 @@ async fn problems_in_depth(client: &AdminClient, cluster: &Value) -> Vec<Problem
     problems
 }
 
+/// Reads the objects with some names, or all if there is none.
+async fn read<T>(
+    client: &AdminClient,
+    collection: &str,
+    names: &[String],
+    reduce: impl Fn(&Value) -> T,
+) -> Result<Vec<T>, AdminClientError> {
+    if names.is_empty() {
+        return client.list(collection, |object| Some(reduce(object))).await;
+    }
+    let mut found = Vec::new();
+    for name in BTreeSet::from_iter(names) {
+        let object = client
+            .find(&format!("{collection}/{}", escape(name)))
+            .await?;
+        found.extend(object.as_ref().map(&reduce));
+    }
+    Ok(found)
+}
+
 pub(super) async fn check(
     client: &AdminClient,
     server: &Server,
     names: &[String],
     report: &mut Report,
 ) -> Result<(), AdminClientError> {
-    let is_wanted = |cluster: &Value| {
-        names.is_empty()
-            || names
-                .iter()
-                .any(|name| cluster["metadata"]["name"] == **name)
-    };
     let trimmed = |cluster: &Value| {
         let (metadata, spec) = (&cluster["metadata"], &cluster["spec"]);
         json!({"metadata": {"name": metadata["name"], "annotations": metadata["annotations"]}, "spec": {"syncMode": spec["syncMode"], "id": spec["id"]}, "status": {"conditions": cluster["status"]["conditions"]}})
     };
-    let clusters = client
-        .list(CLUSTERS, |cluster| {
-            is_wanted(cluster).then(|| trimmed(cluster))
-        })
-        .await?;
+    let clusters = read(client, CLUSTERS, names, trimmed).await?;
     for name in names.iter().filter(|name| {
         !clusters
             .iter()
@@ -197,13 +208,13 @@ pub(super) async fn check(
         );
     }
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{CLUSTER_NAMESPACE}/leases");
-    let leases: HashMap<_, _> = client
-        .list(&leases, |lease| {
-            Some((
-                text(lease, "/metadata/name").to_owned(),
-                lease["spec"].clone(),
-            ))
-        })
+    let by_name = |lease: &Value| {
+        (
+            text(lease, "/metadata/name").to_owned(),
+            lease["spec"].clone(),
+        )
+    };
+    let leases: HashMap<_, _> = read(client, &leases, names, by_name)
         .await?
         .into_iter()
         .collect();

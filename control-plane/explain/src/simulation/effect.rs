@@ -17,6 +17,7 @@ use evenkeel_shared::{
     confirmed,
     moves::{DESIRED_REPLICAS_FIELD, REPLACEMENT_BLOCKED},
     simulation::SimulatedWorkload,
+    work::Work,
 };
 
 use super::{Simulator, obstacles::Obstacle};
@@ -65,7 +66,13 @@ impl<K> Simulator<K> {
             .iter()
             .filter(|target| self.lost.contains(&target.name));
         let stuck: Vec<_> = stuck.map(|target| target.name.clone()).collect();
-        let missing = self.missing(binding, wanted.unwrap_or(binding.spec.replicas), &self.lost);
+        let mut without_pods = stored.map_or_default(|stored| self.empty_copies(snapshot, stored));
+        without_pods.extend(self.lost.iter().map(String::as_str));
+        let missing = self.missing(
+            binding,
+            wanted.unwrap_or(binding.spec.replicas),
+            &without_pods,
+        );
         let was_missing = stored.map_or(0, |stored| {
             self.missing(stored, stored.spec.replicas, &BTreeSet::new())
         });
@@ -234,13 +241,43 @@ impl<K> Simulator<K> {
             .collect()
     }
 
+    /// Returns the clusters of a duplicated workload that cannot stand in for a lost copy with pods, because they have been sent none.
+    fn empty_copies<'a>(
+        &self,
+        snapshot: &Snapshot<'_>,
+        stored: &'a TrackedBinding,
+    ) -> BTreeSet<&'a str> {
+        // A simulation reads the Works only if a copy lacks pods, but each Work has an item in the status.
+        let with_pods: BTreeMap<_, _> = reports(stored)
+            .filter(|item| {
+                !snapshot
+                    .works
+                    .get(&item.cluster_name)
+                    .is_some_and(|work| is_scaled_to_zero(work))
+            })
+            .map(|item| (item.cluster_name.as_str(), item))
+            .collect();
+        let loses_pods = with_pods
+            .values()
+            .any(|item| self.lost.contains(&item.cluster_name) && was_delivered(item));
+        if !loses_pods || is_divided(&stored.spec) {
+            return BTreeSet::new();
+        }
+        let names = stored
+            .spec
+            .clusters
+            .iter()
+            .map(|target| target.name.as_str());
+        names.filter(|name| !with_pods.contains_key(name)).collect()
+    }
+
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.
-    fn missing(&self, binding: &TrackedBinding, wanted: i32, lost: &BTreeSet<String>) -> i64 {
+    fn missing(&self, binding: &TrackedBinding, wanted: i32, lost: &BTreeSet<&str>) -> i64 {
         let left = binding
             .spec
             .clusters
             .iter()
-            .filter(|target| !lost.contains(&target.name));
+            .filter(|target| !lost.contains(target.name.as_str()));
         let placed = if binding
             .spec
             .clusters
@@ -263,6 +300,12 @@ impl<K> Simulator<K> {
         };
         (i64::from(wanted) - placed).max(0)
     }
+}
+
+/// Returns whether a Work asks for no replicas, as an override may make it.
+pub fn is_scaled_to_zero(work: &Work) -> bool {
+    let manifest = work.spec.workload.manifests.first();
+    manifest.is_some_and(|manifest| manifest["spec"]["replicas"] == 0)
 }
 
 fn reports(binding: &TrackedBinding) -> impl Iterator<Item = &AggregatedStatusItem> {

@@ -52,6 +52,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
+pub use self::effect::is_scaled_to_zero;
 use self::{
     effect::{INSUFFICIENT_CAPACITY, add_obstacles},
     obstacles::obstacles_of,

@@ -202,6 +202,14 @@ impl Named {
                 .is_due_in(snapshot, own, cluster)
                 .then_some(DependencyState::Pending);
         };
+        // A Work that is no longer wanted here stays for this very workload, so the wait might never end.
+        let is_wanted = |binding: &TrackedBinding| {
+            binding::desired_clusters(&binding.spec).contains(cluster.name.as_str())
+        };
+        if !self.binding.as_ref().is_some_and(is_wanted) && !self.is_due_in(snapshot, own, cluster)
+        {
+            return None;
+        }
         // A suspended Work is not applied again, so what the member has got before counts.
         let applied = if work.spec.suspend_dispatching {
             work.status
@@ -282,6 +290,6 @@ impl Named {
             && Scope::of(binding) == Scope::of(own);
         follows
             || snapshot.propagates_dependencies()
-            || binding::targets(&binding.spec).contains(cluster.name.as_str())
+            || binding::desired_clusters(&binding.spec).contains(cluster.name.as_str())
     }
 }

@@ -216,3 +216,35 @@ async fn a_replacement_does_not_start_on_a_foreign_config_map() {
         "ours"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_does_not_wait_for_a_config_map_that_is_no_longer_to_be_delivered() {
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    let place_settings_in = async |cluster: &str| {
+        hub.apply(&format!(
+            "{{apiVersion: policy.karmada.io/v1alpha1, kind: PropagationPolicy, metadata: {{name: settings}}, spec: {{
+                resourceSelectors: [{{apiVersion: v1, kind: ConfigMap, name: settings}}],
+                placement: {{clusterAffinity: {{clusterNames: [{cluster}]}}}}}}}}"
+        ))
+        .await;
+    };
+    fleet.m[0].run("create namespace $NS").await;
+    fleet.m[0]
+        .run("create configmap settings --from-literal=v=own")
+        .await;
+    hub.run("create configmap settings --from-literal=v=ours")
+        .await;
+    place_settings_in("m1").await;
+    hub.apply(&using("settings")).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    hub.wait_for_text(&binding("web-deployment"), "which could not be applied")
+        .await;
+
+    place_settings_in("m2").await;
+    hub.wait_for_available("web", 1).await;
+    assert_eq!(
+        fleet.m[0].field("v1/configmaps/settings", "/data/v").await,
+        "own"
+    );
+}

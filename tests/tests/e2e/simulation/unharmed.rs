@@ -24,17 +24,24 @@ async fn lose(fleet: &WireFleet, cluster: &str) -> (Value, Vec<String>) {
 /// Reports in place of an agent that the Deployment `everywhere` runs in a cluster.
 async fn report_applied(fleet: &WireFleet, cluster: &str) {
     let works = format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{cluster}/works");
-    let list = fleet.control_plane.object(&works).await.unwrap();
-    let mut names = list["items"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|work| work["metadata"]["name"].as_str().unwrap());
-    let name = names.find(|name| name.starts_with("everywhere")).unwrap();
+    let name = eventually("the Work exists", ARRIVES, async || {
+        let list = fleet.control_plane.object(&works).await?;
+        let mut names = list["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|work| work["metadata"]["name"].as_str().unwrap());
+        let name = names.find(|name| name.starts_with("everywhere"));
+        name.map(str::to_owned).ok_or(list.to_string())
+    })
+    .await;
+    let path = format!("{works}/{name}");
+    let work = fleet.control_plane.object(&path).await.unwrap();
+    let replicas = &work["spec"]["workload"]["manifests"][0]["spec"]["replicas"];
     let status = json!({"status": {
         "conditions": [{"type": "Applied", "status": "True", "reason": "Reported", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}],
         "manifestStatuses": [{"identifier": {"ordinal": 0, "version": "v1", "kind": "Deployment", "resource": "deployments", "name": "everywhere"},
-            "health": "Healthy", "status": {"replicas": 1, "readyReplicas": 1}}]}});
+            "health": "Healthy", "status": {"replicas": replicas, "readyReplicas": replicas}}]}});
     let mut connection = fleet
         .control_plane
         .admin_endpoint()
@@ -42,7 +49,7 @@ async fn report_applied(fleet: &WireFleet, cluster: &str) {
         .await
         .unwrap();
     let response = connection
-        .patch(&format!("{works}/{name}/status"), &status)
+        .patch(&format!("{path}/status"), &status)
         .await
         .unwrap();
     assert!(response.code.is_success(), "{}", response.text());
@@ -90,4 +97,28 @@ async fn only_what_keeps_a_copy_as_good_as_the_lost_one_is_omitted() {
     assert_eq!(lose(&fleet, "c0").await, answer("No", &["everywhere"]));
     report_applied(&fleet, "c2").await;
     assert_eq!(lose(&fleet, "c0").await, answer("Yes", &[]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_is_sent_no_pods_stands_in_for_no_lost_copy() {
+    let to_zero = json!({"path": "/spec/replicas", "operator": "replace", "value": 0});
+    let failing = json!({"path": "/spec/absent/field", "operator": "replace", "value": 0});
+    for (overrider, reporting) in [(to_zero, &["c0", "c1"][..]), (failing, &["c0"])] {
+        let fleet = WireFleet::start(2, FAILOVER).await;
+        let rule = json!({"targetCluster": {"clusterNames": ["c1"]}, "overriders": {"plaintext": [overrider]}});
+        let overrides = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "standby"},
+            "spec": {"resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}], "overrideRules": [rule]}});
+        fleet
+            .put(&[
+                overrides,
+                deployment("everywhere", 1, "1"),
+                policy("everywhere", &json!({})),
+            ])
+            .await;
+        for cluster in reporting {
+            report_applied(&fleet, cluster).await;
+        }
+        assert_eq!(lose(&fleet, "c0").await.0, "No");
+        assert_eq!(lose(&fleet, "c1").await.0, "Yes");
+    }
 }

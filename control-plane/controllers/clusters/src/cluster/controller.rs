@@ -81,7 +81,9 @@ impl evenkeel_runtime::Controller for Controller {
             } else {
                 this.cache_policy(&event.object);
             }
-            changes.add_all(this.fleet.names());
+            for policy in event.previous.iter().chain([&event.object]) {
+                changes.add_all(this.targets_of(policy));
+            }
         };
         runtime
             .watch(self.kinds.taint_policies.resource(), policy_changed)
@@ -156,6 +158,15 @@ impl evenkeel_runtime::Controller for Controller {
 }
 
 impl Controller {
+    fn targets_of(&self, policy: &Object) -> Vec<Arc<str>> {
+        let policy: ClusterTaintPolicy = serde_json::from_slice(&policy.json).unwrap_or_default();
+        let (views, _) = self.fleet.views();
+        let targets = views
+            .iter()
+            .filter(|view| taints::is_targeted(&policy.spec, view));
+        targets.map(|view| view.name.as_str().into()).collect()
+    }
+
     fn cache_policy(&self, object: &Object) {
         let name = object.key.name();
         match serde_json::from_slice::<ClusterTaintPolicy>(&object.json) {

@@ -76,11 +76,7 @@ pub fn requested_changes<'a>(
 ) -> TaintChanges {
     let mut requested_changes = TaintChanges::default();
     for policy in policies {
-        let is_targeted = policy
-            .target_clusters
-            .as_ref()
-            .is_none_or(|target| affinity::matches(target, cluster));
-        if !is_targeted {
+        if !is_targeted(policy, cluster) {
             continue;
         }
         let holds = |conditions: &[MatchCondition]| {
@@ -132,6 +128,11 @@ pub fn apply(
     for unwanted in &requested_changes.remove {
         taints.retain(|taint| taint.key != unwanted.key || taint.effect != unwanted.effect);
     }
+}
+
+pub(super) fn is_targeted(policy: &ClusterTaintPolicySpec, cluster: &ClusterView) -> bool {
+    let target = policy.target_clusters.as_ref();
+    target.is_none_or(|target| affinity::matches(target, cluster))
 }
 
 #[cfg(test)]

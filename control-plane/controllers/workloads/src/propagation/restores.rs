@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use evenkeel_explain::pending::{self, Change};
+use evenkeel_planner::relations::Source as _;
 use evenkeel_planner::{input::Snapshot, input::restore::RestoreInputs};
 use evenkeel_shared::{
     holdings::{self, Holdings},
@@ -147,7 +148,7 @@ impl Scheduler {
     /// `confirmed` those that await a confirmation.
     pub fn pending_changes(
         &self,
-        resumed: &dyn Fn(&str) -> bool,
+        resumed: &BTreeSet<String>,
         confirmed: bool,
         now: Timestamp,
     ) -> Vec<Change> {
@@ -166,17 +167,31 @@ impl Scheduler {
                 if is_awaited {
                     confirmed
                 } else {
-                    resumed(&change.cluster)
+                    resumed.contains(&change.cluster)
                 }
             });
             Some(changes)
         };
-        self.inputs
-            .index
-            .bound()
+        let templates = if confirmed {
+            self.inputs.index.bound()
+        } else {
+            self.templates_for(resumed)
+        };
+        templates.iter().filter_map(of_template).flatten().collect()
+    }
+
+    /// Returns the templates that are in some clusters, or may get there.
+    fn templates_for(&self, clusters: &BTreeSet<String>) -> Vec<TemplateKey> {
+        if clusters.is_empty() {
+            return Vec::new();
+        }
+        let names = clusters.iter().map(String::as_str).collect();
+        let views: Vec<_> = clusters
             .iter()
-            .filter_map(of_template)
-            .flatten()
-            .collect()
+            .filter_map(|name| self.inputs.cluster(name))
+            .collect();
+        let mut templates = self.inputs.index.templates_in_any(&names);
+        templates.extend(self.inputs.open_to(&views));
+        Vec::from_iter(templates)
     }
 }

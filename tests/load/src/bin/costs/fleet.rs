@@ -37,6 +37,8 @@ const AWAIT_INTERVAL: Duration = Duration::from_millis(5);
 const WRITERS: usize = 8;
 
 pub struct Fleet {
+    /// It is dropped before the control plane.
+    _renewals: AbortOnDropHandle<()>,
     /// The member behind the proxy, once a row has needed it.
     member: Option<(Agent, Target)>,
     control_plane: ControlPlane,
@@ -48,7 +50,6 @@ pub struct Fleet {
     resting_cores: f64,
     /// A measurement holds it, so that no lease is renewed meanwhile.
     silence: Arc<Mutex<()>>,
-    _renewals: AbortOnDropHandle<()>,
     cloud: ServedCloud,
     files: Folder,
 }

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Taint;
 use super::{Assumptions, Failure, SIMULATION, Simulations, run};
 
 impl Simulations {
-    /// Returns the effects of an outage of clusters, or `None` while the scheduler is starting. A drain also moves the workloads that
+    /// Returns the effects of an outage of clusters on what it may harm, or `None` while the scheduler is starting. A drain also moves the workloads that
     /// failover would not.
     pub fn of_outage(
         &self,
@@ -46,6 +46,7 @@ impl Simulations {
                 domains: Vec::new(),
             },
         );
+        assumed.omit_unharmed(&scheduler.inputs);
         Some(match run::simulate(&scheduler, &mut assumed, SIMULATION) {
             Ok(effects) => Ok(effects.into_iter().map(|(_, effect)| effect).collect()),
             Err(Failure::TooLarge(why)) => Err(why),

@@ -2,6 +2,7 @@
 //! the loss of each would cost the square of the fleet.
 
 use evenkeel_control_plane_common::cache::quotas;
+use evenkeel_explain::simulation::is_scaled_to_zero;
 use evenkeel_planner::relations::index::Edge;
 use evenkeel_shared::{condition, well_known, work::Work};
 
@@ -40,15 +41,23 @@ impl Assumptions {
             let stored = inputs.store.get(&inputs.work_key(cluster, &name))?;
             decode::<Work>(&stored.json).ok()
         };
-        let mut lost = self.losses.iter().filter_map(|lost| work_in(&lost.name));
-        let has_reported = |work: Work| {
+        let lost: Vec<_> = self
+            .losses
+            .iter()
+            .filter_map(|lost| work_in(&lost.name))
+            .collect();
+        let has_reported = |work: &Work| {
             work.status
+                .as_ref()
                 .is_some_and(|status| !status.conditions.is_empty())
         };
-        let needs_applied = lost.any(has_reported);
+        let needs_applied = lost.iter().any(has_reported);
+        let needs_pods = !lost.iter().all(is_scaled_to_zero);
         let ready = self.fleet.iter().filter(|view| view.ready);
         ready.filter_map(|view| work_in(&view.name)).any(|work| {
-            work.metadata.deletion_timestamp.is_none() && (!needs_applied || is_applied(&work))
+            work.metadata.deletion_timestamp.is_none()
+                && (!needs_applied || is_applied(&work))
+                && !(needs_pods && is_scaled_to_zero(&work))
         })
     }
 }
