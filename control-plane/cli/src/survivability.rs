@@ -18,6 +18,7 @@ const TOPOLOGIES: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies"
 pub(super) const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a simulation is tried again, a second later, while the control plane is busy with others.
 const MAX_RETRIES: usize = 30;
+const TOO_LARGE: &str = "the simulation is too large";
 /// The most causes that are printed for one loss.
 const MAX_CAUSES: usize = 3;
 
@@ -143,6 +144,14 @@ async fn simulate(
                 code: StatusCode::TOO_MANY_REQUESTS,
                 ..
             }) if retries < MAX_RETRIES => retries += 1,
+            // One loss that is beyond the limits must not hide the verdicts on the others.
+            Err(AdminClientError::Rejected { message, .. }) if message.contains(TOO_LARGE) => {
+                return Ok(PlacementSimulationStatus {
+                    survives: Some(Survival::Unknown),
+                    causes: vec![message],
+                    ..PlacementSimulationStatus::default()
+                });
+            }
             Err(error) => {
                 return Err(format!(
                     "failed to simulate the loss of {} {name}: {error}",
@@ -176,7 +185,9 @@ pub(crate) async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Er
         "{:<8}  {:<width$}  {:<8}  {:<5}  SHORT BY",
         "LOSS", "NAME", "SURVIVES", "MOVED"
     ));
-    let (mut failed, mut is_partial) = (0, false);
+    let mut failed = 0;
+    let mut too_large = 0;
+    let mut is_partial = false;
     for (level, name) in &domains {
         let status = simulate(&client, *level, name).await?;
         let causes = &status.causes;
@@ -206,10 +217,15 @@ pub(crate) async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Er
                 causes.len() - MAX_CAUSES
             ));
         }
-        failed += usize::from(!causes.is_empty());
+        if status.survives == Some(Survival::No) {
+            failed += 1;
+        } else if !causes.is_empty() {
+            too_large += 1;
+        }
         is_partial |= status.partial;
     }
     match (failed, is_partial) {
+        (0, _) if too_large > 0 => Err(format!("the result is incomplete, because {too_large} of {} losses are too large to simulate", domains.len()).into()),
         (0, false) => Ok(format!("the fleet survives each of {} losses", domains.len())),
         (0, true) => Err("the result is incomplete, because this user may not read all workloads, bindings and clusters".into()),
         _ => Err(format!("the fleet does not survive {failed} of {} losses", domains.len()).into()),

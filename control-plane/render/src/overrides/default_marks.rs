@@ -40,6 +40,9 @@ pub(crate) fn take(
 ) -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
     collect(manifest, "", &mut found);
+    if found == *defaults {
+        return found;
+    }
     // A mark that an override has written could remove what a quota or a restriction has seen.
     let identity = |(pointer, value): (&String, &Value)| {
         (
@@ -64,7 +67,9 @@ fn collect(value: &mut Value, pointer: &str, found: &mut BTreeMap<String, Value>
                 found.insert(join_pointer(pointer, field), value.take());
                 return false;
             }
-            collect(value, &join_pointer(pointer, name), found);
+            if value.is_object() || value.is_array() {
+                collect(value, &join_pointer(pointer, name), found);
+            }
             true
         }),
         _ => {}

@@ -1,5 +1,4 @@
-//! A control plane with a fleet at rest, in which one row is measured at a time. The program reports in place of the agents, and never
-//! during a measurement.
+//! A control plane with a fleet at rest, in which one row is measured at a time. The program reports in place of the agents.
 
 use std::{process::Command, sync::Arc, time::Duration};
 
@@ -25,9 +24,10 @@ use crate::{
     rows::{MEMBER, Row, Step},
 };
 
-/// The grace period is so long that the leases can wait for any row. No eviction starts before it has passed once.
+/// The grace period is so long that the leases can wait for most rows. No eviction starts before it has passed once.
 const GRACE: Duration = Duration::from_mins(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
+const LONGEST_SILENCE: Duration = Duration::from_mins(1);
 /// A paced reconcile waits for up to 2.5 s.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 const SHORT_REST: Duration = Duration::from_millis(100);
@@ -112,7 +112,8 @@ async fn renew_leases(
 ) -> Result<(), LoadError> {
     loop {
         tokio::time::sleep(RENEWAL_INTERVAL).await;
-        let _silent = silence.lock().await;
+        // A row that takes longer must not let the leases expire.
+        let _silent = tokio::time::timeout(LONGEST_SILENCE, silence.lock()).await;
         let mut connection = endpoint.connect().await?;
         // One more cluster joins in a row. The lease of one that is not there is not found.
         for index in 0..=clusters {

@@ -97,7 +97,7 @@ pub(super) fn rollouts(teams: usize) -> Vec<Row> {
     let approve = Step::Command(format!("approve --all --namespace {TEAM} --yes"));
     vec![
         Row {
-            preparation: vec![Step::Create(staged), Step::ReportTeam],
+            preparation: vec![Step::EndWarmUp, Step::Create(staged), Step::ReportTeam],
             steps: vec![edit("maintenance"), Step::ReportTeam],
             ..change(
                 "Rollouts: a shared ConfigMap, with all reports",

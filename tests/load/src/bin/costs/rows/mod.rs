@@ -49,7 +49,7 @@ pub enum Step {
     /// Reports the Works in the clusters of [`TEAM`] as healthy, until no more change.
     ReportTeam,
     Settle,
-    /// Waits until evictions may start.
+    /// Waits until evictions may start, and reports of health count.
     EndWarmUp,
     StartMember,
 }
