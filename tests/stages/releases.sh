@@ -27,7 +27,7 @@ build_previous() {
     install -D -t "$previous" "$folder/target/$2"/evenkeel-{control-plane,agent}
 }
 
-# Prints the table of docs/benchmarks.md. EVENKEEL_SCENARIOS names the scenarios, if not all are wanted.
+# Prints the scale figures of this source beside those of the release. EVENKEEL_SCENARIOS names the scenarios, if not all are wanted.
 stage_benchmarks() {
     local scenarios
     read -ra scenarios <<<"${EVENKEEL_SCENARIOS:-}"

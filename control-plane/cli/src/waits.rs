@@ -32,7 +32,7 @@ pub(super) async fn find(
     is_meant: impl Fn(&str, &str, &str) -> bool,
     is_named: bool,
 ) -> Result<Vec<ResourceBinding>, Box<dyn Error>> {
-    let (_, templates): (_, Vec<Summary>) = fetch(client, "confirmable", &[]).await?;
+    let (_, templates) = fetch::<Vec<Summary>>(client, "confirmable", &[]).await?;
     let mut found = Vec::new();
     for template in templates {
         if !is_meant(&template.kind, &template.namespace, &template.name) {
@@ -59,9 +59,10 @@ pub(super) async fn find(
 
 fn path(namespace: &str, binding: &str) -> String {
     let name = escape(binding);
-    match namespace {
-        "" => format!("{API}/clusterresourcebindings/{name}"),
-        namespace => format!("{API}/namespaces/{namespace}/resourcebindings/{name}"),
+    if namespace.is_empty() {
+        format!("{API}/clusterresourcebindings/{name}")
+    } else {
+        format!("{API}/namespaces/{namespace}/resourcebindings/{name}")
     }
 }
 
