@@ -8,6 +8,7 @@ use std::{
 
 use evenkeel_api::{
     kind::{Conversion, Registry},
+    object::encode::without_managed_fields,
     schema::TypeRef,
     server::TableSourceFn,
 };
@@ -178,7 +179,8 @@ impl Census {
 
     fn bound(&self) -> Vec<Arc<Summary>> {
         let decode = |object: &Object| {
-            Summary::of(&serde_json::from_slice(&object.json).unwrap_or_default())
+            let json = without_managed_fields(&object.json);
+            Summary::of(&serde_json::from_slice(&json).unwrap_or_default())
         };
         let resources = [bindings("any"), bindings("")].into_iter();
         (resources.zip(&self.decoded))

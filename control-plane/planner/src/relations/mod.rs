@@ -100,6 +100,7 @@ pub fn resolve(
     order::removal::follow_dependents(subject, snapshot, &mut watched);
 
     snapshot.neighbours = rollouts::neighbours(subject, &snapshot.rollout.own)?;
+    watched.holding = rollouts::holding_neighbours(subject, snapshot);
     snapshot.deleted_dependency = rollouts::deleted_dependency(subject, snapshot)?;
     snapshot.counting_budget = attachment::counting_budget(subject, snapshot);
     snapshot.pod_labels = services::pod_labels(subject, snapshot, &mut watched);

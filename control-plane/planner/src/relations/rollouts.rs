@@ -7,6 +7,7 @@ use evenkeel_render::{
     template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
+    binding::ObjectReference,
     condition,
     key::Key,
     rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
@@ -47,6 +48,16 @@ fn key_of(
     let resource = source.served_kind(group, kind)?.resource;
     let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
     Some(Key::new(resource, namespace, name))
+}
+
+fn key_of_workload(source: &dyn Source, workload: &ObjectReference) -> Option<Key> {
+    key_of(
+        source,
+        group_of(&workload.api_version),
+        &workload.kind,
+        &workload.namespace,
+        &workload.name,
+    )
 }
 
 pub(super) fn key_of_object(source: &dyn Source, object: &RevisionObject) -> Option<Key> {
@@ -146,14 +157,7 @@ pub(super) fn deleted_dependency(
         let Some(content) = dependent.rollout.snapshots.values().find(is_subject) else {
             continue;
         };
-        let owner = &stored.spec.resource;
-        let Some(owner) = key_of(
-            source,
-            group_of(&owner.api_version),
-            &owner.kind,
-            &owner.namespace,
-            &owner.name,
-        ) else {
+        let Some(owner) = key_of_workload(source, &stored.spec.resource) else {
             continue;
         };
         let is_propagated = source
@@ -205,6 +209,19 @@ pub(super) fn neighbours(
         }
     }
     Ok(found)
+}
+
+/// Returns the neighbour that the stored rollout waits for, and the one through which it does.
+pub(super) fn holding_neighbours(subject: Subject<'_>, snapshot: &Snapshot<'_>) -> BTreeSet<Key> {
+    let holding = status_of(&snapshot.rollout.own)
+        .and_then(|status| neighbours::holding(status, &snapshot.neighbours));
+    let Some(holding) = holding else {
+        return BTreeSet::new();
+    };
+    let workloads = holding.nearer.iter().chain([&holding.workload]);
+    workloads
+        .filter_map(|workload| key_of_workload(subject.source, workload))
+        .collect()
 }
 
 /// Returns the objects that a staged template names or that select its pods. They count whether or not the policy has `propagateDeps`.
@@ -311,12 +328,14 @@ fn dependency(
         is_addition,
         ..Dependency::default()
     };
+    if !needs_works && !dependency.is_shared {
+        return Ok(Some(dependency));
+    }
+    let binding = source.binding_of(key)?;
     // Decoding the Works of every dependency in each plan would cost more than the plan.
-    if needs_works
-        || (dependency.is_shared && source.binding_of(key)?.as_ref().is_some_and(is_unsettled))
-    {
+    if needs_works || binding.as_ref().is_some_and(is_unsettled) {
         dependency.works = source.works_of(key)?;
-        if let Some(binding) = source.binding_of(key)? {
+        if let Some(binding) = binding {
             dependency.targets = binding::desired_clusters(&binding.spec)
                 .into_iter()
                 .map(str::to_owned)

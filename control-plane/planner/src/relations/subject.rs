@@ -32,6 +32,8 @@ pub struct Watched {
     pub awaited: BTreeSet<Key>,
     /// The workloads whose pod labels a Service follows.
     pub selected: BTreeSet<Key>,
+    /// The workloads whose rollouts its own waits for.
+    pub holding: BTreeSet<Key>,
     /// The seconds after which a wait ends by itself.
     pub seconds: Option<i64>,
 }

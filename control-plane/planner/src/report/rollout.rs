@@ -197,9 +197,13 @@ impl Neighbour {
             object,
             nearer,
         } = self;
-        let with = nearer.as_ref().map(|other| format!(" with {other}"));
+        let with = nearer
+            .as_ref()
+            .map(|other| format!(" with {} {}", other.kind, other.name));
         format!(
-            "{workload}, which shares {} {}{}",
+            "{} {}, which shares {} {}{}",
+            workload.kind,
+            workload.name,
             object.kind,
             object.name,
             with.unwrap_or_default()

@@ -6,6 +6,7 @@ mod configuration;
 mod dependencies;
 mod evidence;
 mod gates;
+mod neighbours;
 mod services;
 mod stages;
 

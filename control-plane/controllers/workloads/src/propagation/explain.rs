@@ -45,7 +45,7 @@ impl Scheduler {
     pub(super) fn invalidate_explanation(&self, key: &TemplateKey) {
         if self.explanation_changes.is_watched()
             && let Some(kind) = self.inputs.registry.table().find_resource(&key.resource)
-            && let Ok((keys, _)) = self.inputs.locate(kind, key)
+            && let Ok(keys) = self.inputs.binding_keys(kind, key)
         {
             self.explanation_changes.changed(keys.binding);
         }

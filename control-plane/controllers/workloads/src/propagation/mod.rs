@@ -166,6 +166,7 @@ impl Scheduler {
         for (edge, watched) in [
             (Edge::Awaits, &context.watched.awaited),
             (Edge::Selects, &context.watched.selected),
+            (Edge::HeldBy, &context.watched.holding),
         ] {
             let changed = self.inputs.relations.edges(edge).set(key, watched);
             // A template may have changed between the snapshot and its new edge.

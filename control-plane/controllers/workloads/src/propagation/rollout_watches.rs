@@ -15,16 +15,18 @@ use evenkeel_store::{Event, EventKind, Object};
 
 use super::{Scheduler, decode};
 
-/// Returns the parts of a status that the rollouts of other workloads wait for.
-fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
+/// Returns the parts of a status that decide whose neighbour a rollout is, and whether those follow it back.
+fn course(status: &StagedRolloutStatus) -> impl PartialEq {
     let clusters = status.clusters.iter().map(|cluster| cluster.name.as_str());
     (
         status.revision,
         status.phase.as_ref(),
-        status.stage.is_empty(),
         clusters.collect::<Vec<_>>(),
-        status.stage.is_empty().then_some(&status.message),
     )
+}
+
+fn has_passed(status: &StagedRolloutStatus) -> bool {
+    status.stage.is_empty()
 }
 
 fn selector_after(event: &Event) -> Option<evenkeel_placement::selector::Requirements> {
@@ -100,10 +102,20 @@ impl Scheduler {
             .previous
             .as_deref()
             .and_then(|object| read(object)?.status);
-        let concerns_neighbours = status.as_ref().map(milestone) != before.as_ref().map(milestone);
+        let had_passed = before.as_ref().is_some_and(has_passed);
+        let is_passed = status.as_ref().is_some_and(has_passed);
+        // That a rollout passes its stages concerns only the neighbours that wait for this very one.
+        let concerns_neighbours = status.as_ref().map(course) != before.as_ref().map(course)
+            || (had_passed && !is_passed);
         let phase = status.and_then(|status| status.phase);
         self.metrics.rollouts.set_phase(&event.object.key, phase);
         let owner = TemplateId::of(&rollout.spec.resource);
+        if concerns_neighbours || is_passed != had_passed {
+            let held_by = self.inputs.relations.edges(Edge::HeldBy);
+            for key in self.inputs.keys_of([owner.clone()]) {
+                self.queue.add_all(held_by.sources_of(&key));
+            }
+        }
         let index = &self.inputs.rollout_index;
         let dependencies = index.dependencies_of(&owner);
         let is_changed = |id: &&TemplateId| {

@@ -169,7 +169,7 @@ impl Scheduler {
             .is_some_and(|ready| ready.status == "True");
         let works = (!is_healthy || self.inputs.has_overrides(&target.template))
             .then(|| {
-                let (keys, _) = self.inputs.locate(&target.kind, &target.key).ok()?;
+                let keys = self.inputs.binding_keys(&target.kind, &target.key).ok()?;
                 Some(self.inputs.works(&keys).ok()?.own)
             })
             .flatten()

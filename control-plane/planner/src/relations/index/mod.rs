@@ -17,6 +17,8 @@ pub enum Edge {
     Selects,
     /// A template waits for a change in the binding or in the Works of others.
     Awaits,
+    /// A rollout waits for those of workloads that share a changed dependency.
+    HeldBy,
     /// A GlobalEndpoint leads to templates, whose moves wait for it.
     LeadsTo,
 }
@@ -26,6 +28,7 @@ pub struct Index {
     names: Edges,
     selects: Edges,
     awaits: Edges,
+    held_by: Edges,
     leads_to: Edges,
     /// The templates that share a policy or a namespace, with the clusters of the workloads among them.
     pub presence: Presence,
@@ -42,6 +45,7 @@ impl Index {
             Edge::Names => &self.names,
             Edge::Selects => &self.selects,
             Edge::Awaits => &self.awaits,
+            Edge::HeldBy => &self.held_by,
             Edge::LeadsTo => &self.leads_to,
         }
     }

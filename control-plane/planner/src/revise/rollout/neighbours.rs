@@ -11,6 +11,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use evenkeel_shared::{
+    binding::ObjectReference,
     rollout::{
         ClusterRolloutState as State, RevisionObject, RolloutPhase, StagedRollout,
         StagedRolloutStatus,
@@ -57,27 +58,34 @@ fn shared<'a>(
 }
 
 /// Returns the nearest neighbour of `own` among `others` whose status satisfies `matches`.
+///
+/// Of those that are equally near, it takes the last. Rollouts tend to pass in the order of their names, and all that name one are planned
+/// and written again when it passes.
 fn find(
     own: &StagedRolloutStatus,
     others: &[Arc<StagedRollout>],
     matches: impl Fn(&StagedRolloutStatus) -> bool,
 ) -> Option<Neighbour> {
+    // The search compares all pairs, and usually there is nothing to find.
+    if !others.iter().flat_map(|other| &other.status).any(&matches) {
+        return None;
+    }
     let mut unseen: Vec<_> = others
         .iter()
+        .rev()
         .filter_map(|other| Some((&other.spec.resource, other.status.as_ref()?)))
         .collect();
-    let mut reached = VecDeque::from([(None, own)]);
+    let mut reached = VecDeque::from([(None::<&ObjectReference>, own)]);
     while let Some((nearer, from)) = reached.pop_front() {
         for (workload, status) in
             unseen.extract_if(.., |(_, status)| shared(from, status).is_some())
         {
-            let workload = format!("{} {}", workload.kind, workload.name);
             if matches(status) {
                 let object = shared(from, status)?.clone();
                 return Some(Neighbour {
-                    workload,
+                    workload: workload.clone(),
                     object,
-                    nearer,
+                    nearer: nearer.cloned(),
                 });
             }
             reached.push_back((Some(workload), status));
@@ -94,6 +102,25 @@ pub(super) fn awaited(
     find(own, others, |status| {
         status.has_failed() || !status.stage.is_empty()
     })
+}
+
+/// Returns the neighbour that a rollout follows by rule 3.
+fn rolled_back(own: &StagedRolloutStatus, others: &[Arc<StagedRollout>]) -> Option<Neighbour> {
+    find(own, others, |status| {
+        status.phase == Some(RolloutPhase::RolledBack)
+    })
+}
+
+/// Returns the neighbour that holds a running rollout, by rule 3 or by rule 1.
+pub(crate) fn holding(
+    own: &StagedRolloutStatus,
+    others: &[Arc<StagedRollout>],
+) -> Option<Neighbour> {
+    let followed = rolled_back(own, others);
+    if followed.is_none() && own.stage.is_empty() {
+        return awaited(own, others);
+    }
+    followed
 }
 
 /// Applies rule 2.
@@ -145,9 +172,7 @@ pub(super) fn follow_rollback(
     first: &str,
 ) -> bool {
     let status = &mut draft.status;
-    let Some(neighbour) = find(status, others, |status| {
-        status.phase == Some(RolloutPhase::RolledBack)
-    }) else {
+    let Some(neighbour) = rolled_back(status, others) else {
         return false;
     };
     let stable = status.stable_revision;

@@ -1,6 +1,9 @@
 //! What a rollout has to tell its users. Report words it.
 
-use evenkeel_shared::rollout::{ClusterRolloutStatus, RevisionObject};
+use evenkeel_shared::{
+    binding::ObjectReference,
+    rollout::{ClusterRolloutStatus, RevisionObject},
+};
 use evenkeel_stages::strategy::Stage;
 use jiff::Timestamp;
 
@@ -92,9 +95,9 @@ impl Named {
 /// A workload whose rollout changes the same `object` as the template's, or as that of a nearer neighbour.
 #[derive(Clone)]
 pub(crate) struct Neighbour {
-    pub workload: String,
+    pub workload: ObjectReference,
     pub object: RevisionObject,
-    pub nearer: Option<String>,
+    pub nearer: Option<ObjectReference>,
 }
 
 /// Why one cluster is not healthy with its revision, cannot be judged, or does not get the stable revision.

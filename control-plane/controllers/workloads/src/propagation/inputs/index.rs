@@ -6,7 +6,8 @@ use std::{
 };
 
 use evenkeel_api::{kind::Table, object::encode};
-use evenkeel_shared::names;
+use evenkeel_render::template::group_of;
+use evenkeel_shared::{binding::ObjectReference, names};
 use evenkeel_store::{Key, Object, Resource};
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -51,7 +52,7 @@ impl Index {
             return Some(known.clone());
         }
         let binding: SlimBinding = serde_json::from_slice(&object.json).ok()?;
-        binding.spec.resource.key(table)
+        key_of(&binding.spec.resource, table)
     }
 
     /// Records a binding and returns its template.
@@ -95,13 +96,14 @@ impl Index {
         let template = bound.or_else(|| {
             let work: SlimWork = serde_json::from_slice(&object.json).ok()?;
             let manifest = work.spec.workload.manifests.into_iter().next()?;
-            let reference = Reference {
+            let reference = ObjectReference {
                 api_version: manifest.api_version,
                 kind: manifest.kind,
                 namespace: manifest.metadata.namespace,
                 name: manifest.metadata.name,
+                ..ObjectReference::default()
             };
-            reference.key(table)
+            key_of(&reference, table)
         })?;
         let mut inner = self.inner.write();
         let cluster = inner.intern_cluster(cluster);
@@ -199,37 +201,20 @@ impl Index {
 }
 
 #[derive(Deserialize)]
-struct SlimBinding {
-    spec: SlimBindingSpec,
+pub(super) struct SlimBinding {
+    pub spec: SlimBindingSpec,
 }
 
 #[derive(Deserialize)]
-struct SlimBindingSpec {
-    resource: Reference,
+pub(super) struct SlimBindingSpec {
+    pub resource: ObjectReference,
 }
 
-/// A binding's reference to its template.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-#[derive(Default)]
-struct Reference {
-    api_version: String,
-    kind: String,
-    namespace: String,
-    name: String,
-}
-
-impl Reference {
-    /// Returns the key of the referenced object, or `None` if its kind is not served.
-    fn key(&self, table: &Table) -> Option<TemplateKey> {
-        let group = self
-            .api_version
-            .split_once('/')
-            .map_or("", |(group, _)| group);
-        let kind = table.find_kind(group, &self.kind)?;
-        let namespace = (!self.namespace.is_empty()).then_some(self.namespace.as_str());
-        Some(Key::new(kind.resource(), namespace, &self.name))
-    }
+/// Returns the key of the referenced object, or `None` if its kind is not served.
+fn key_of(reference: &ObjectReference, table: &Table) -> Option<TemplateKey> {
+    let kind = table.find_kind(group_of(&reference.api_version), &reference.kind)?;
+    let namespace = (!reference.namespace.is_empty()).then_some(reference.namespace.as_str());
+    Some(Key::new(kind.resource(), namespace, &reference.name))
 }
 
 #[derive(Deserialize)]

@@ -11,10 +11,14 @@ use std::{
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
 use evenkeel_planner::memory::{TrackedBinding, TrackedWork};
 use evenkeel_render::{binding_marks::binding_annotations, template::group_of};
-use evenkeel_shared::names;
+use evenkeel_shared::{binding::ObjectReference, names};
 use evenkeel_store::Key;
+use serde::de::DeserializeOwned;
 
-use super::{Inputs, decode, index::TemplateKey};
+use super::{
+    Inputs, decode,
+    index::{SlimBinding, TemplateKey},
+};
 
 /// A template is wide if its binding is larger than this, which it is with a hundred clusters, or with the status of twenty.
 const WIDE_BINDING_BYTES: usize = 8 << 10;
@@ -43,6 +47,29 @@ impl Inputs {
         template: &Kind,
         key: &TemplateKey,
     ) -> Result<(BindingKeys, Option<TrackedBinding>), StatusError> {
+        self.locate_as(template, key, |binding: &TrackedBinding| {
+            &binding.spec.resource
+        })
+    }
+
+    /// Returns where the binding of a template is or would be. It decodes little, because the binding of a dependency lists all readers.
+    pub(crate) fn binding_keys(
+        &self,
+        template: &Kind,
+        key: &TemplateKey,
+    ) -> Result<BindingKeys, StatusError> {
+        let (keys, _) = self.locate_as(template, key, |binding: &SlimBinding| {
+            &binding.spec.resource
+        })?;
+        Ok(keys)
+    }
+
+    fn locate_as<T: DeserializeOwned>(
+        &self,
+        template: &Kind,
+        key: &TemplateKey,
+        resource_of: fn(&T) -> &ObjectReference,
+    ) -> Result<(BindingKeys, Option<T>), StatusError> {
         let namespace = key.namespace().unwrap_or_default();
         let name = key.name();
         let kind = match key.namespace() {
@@ -50,8 +77,8 @@ impl Inputs {
             None => &self.kinds.cluster_bindings,
         };
         let key_of = |name: &str| Key::new(kind.resource(), key.namespace(), name);
-        let is_own = |binding: &TrackedBinding| {
-            let resource = &binding.spec.resource;
+        let is_own = |binding: &T| {
+            let resource = resource_of(binding);
             (
                 group_of(&resource.api_version),
                 &*resource.kind,
@@ -127,7 +154,7 @@ impl Inputs {
         Some(Key::new(self.kinds.namespaces.resource(), None, name))
     }
 
-    pub(crate) fn binding(&self, key: &Key) -> Result<Option<TrackedBinding>, StatusError> {
+    fn binding<T: DeserializeOwned>(&self, key: &Key) -> Result<Option<T>, StatusError> {
         let object = self.store.get(key);
         object
             .map(|object| decode(&without_managed_fields(&object.json)))

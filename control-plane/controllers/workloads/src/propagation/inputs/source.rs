@@ -64,11 +64,8 @@ impl Inputs {
         listing.map_or_default(|listing| listing.objects)
     }
 
-    fn located(
-        &self,
-        key: &Key,
-    ) -> Result<Option<(BindingKeys, Option<TrackedBinding>)>, ReadError> {
-        let located = self.kind_of(key).map(|kind| self.locate(&kind, key));
+    fn located(&self, key: &Key) -> Result<Option<BindingKeys>, ReadError> {
+        let located = self.kind_of(key).map(|kind| self.binding_keys(&kind, key));
         located.transpose().map_err(unreadable)
     }
 
@@ -206,13 +203,17 @@ impl Source for Inputs {
     }
 
     fn binding_of(&self, key: &Key) -> Result<Option<TrackedBinding>, ReadError> {
-        Ok(self.located(key)?.and_then(|(_, binding)| binding))
+        let Some(kind) = self.kind_of(key) else {
+            return Ok(None);
+        };
+        let (_, binding) = self.locate(&kind, key).map_err(unreadable)?;
+        Ok(binding)
     }
 
     fn binding_name(&self, key: &Key) -> Result<String, ReadError> {
         Ok(self
             .located(key)?
-            .map_or_default(|(keys, _)| keys.binding.name().to_owned()))
+            .map_or_default(|keys| keys.binding.name().to_owned()))
     }
 
     fn template_of_binding(&self, namespace: &str, name: &str) -> Option<Key> {
@@ -265,7 +266,7 @@ impl Source for Inputs {
     }
 
     fn works_of(&self, key: &Key) -> Result<ByCluster<TrackedWork>, ReadError> {
-        let Some((keys, _)) = self.located(key)? else {
+        let Some(keys) = self.located(key)? else {
             return Ok(ByCluster::new());
         };
         Ok(self.works(&keys).map_err(unreadable)?.own)
