@@ -93,7 +93,10 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
     let summary = spawn_blocking(move || backup::verify(&copy))
         .await?
         .map_err(|error| {
-            format!("the backup that arrived is not the one that was sent: {error}")
+            format!(
+                "the backup that arrived is not the one that was sent: {error}\n\
+                 if the control plane runs another release, take the backup with the program of that release"
+            )
         })?;
     let file = File::open(&partial)?;
     file.set_permissions(Permissions::from_mode(0o600))

@@ -50,6 +50,8 @@ pub struct Writes {
     pub steps: Vec<PlannedAction>,
     /// The replicas of each Work that the steps create, by cluster.
     pub created: BTreeMap<String, Option<i64>>,
+    /// The same for each Work whose spec they change.
+    pub updated: BTreeMap<String, Option<i64>>,
     /// The clusters whose Work is about to change, and those that a rollout keeps from the latest content.
     pub outdated: BTreeSet<String>,
     pub staged: BTreeSet<String>,
@@ -277,6 +279,9 @@ impl<'a> Writer<'a> {
         };
         if work.spec != current.spec {
             writes.outdated.insert(name.to_owned());
+            writes
+                .updated
+                .insert(name.to_owned(), work::replicas(&work));
         }
         if deleted::needs_recreation(current, &work) {
             writes.steps.extend(deleted::recreate(

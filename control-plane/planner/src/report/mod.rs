@@ -63,6 +63,8 @@ pub(crate) struct Progress {
     pub delivery: Delivery,
     /// The replicas of each Work that the plan creates, by cluster.
     pub created: BTreeMap<String, Option<i64>>,
+    /// The same for each Work whose spec it changes.
+    pub updated: BTreeMap<String, Option<i64>>,
     /// A sentence for each copy that waits to go or to shrink.
     pub moving: Vec<String>,
     /// The same in short, or why no move begins.
@@ -148,6 +150,7 @@ impl Progress {
         Self {
             delivery,
             created: writes.created,
+            updated: writes.updated,
             moving: moves::describe(&facts.info.kind, pace),
             waits: moves::summary(pace).or_else(|| placed.problem.clone()),
             unplaced: placed.problem.clone(),

@@ -49,6 +49,7 @@ fn aggregate(
     let Progress {
         delivery,
         created,
+        updated,
         rollout,
         ..
     } = progress;
@@ -105,7 +106,9 @@ fn aggregate(
         .any(|cluster| is_shown(cluster));
     let mut reports = conditions::for_aggregation(staying, &snapshot.works, delivery);
     for report in &mut reports {
-        if let Some(replicas) = created.get(&report.item.cluster_name) {
+        // The template's new count must not be compared with the shares of its last one.
+        let cluster = &report.item.cluster_name;
+        if let Some(replicas) = created.get(cluster).or(updated.get(cluster)) {
             report.desired_replicas = *replicas;
         }
         // No cluster gets more replicas until the old pods have ended, and those are missing.

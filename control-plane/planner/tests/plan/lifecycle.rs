@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::memory::TrackedWork;
-use evenkeel_shared::binding::BindingSnapshot;
+use evenkeel_shared::{binding::BindingSnapshot, policy::StatusAggregation};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now, placed, plan};
+use super::{World, claim, cluster, deployment, now, placed, plan, shares, weighted};
 
 /// Karmada issue 5003: the labels that mark member objects as managed must not depend on a webhook.
 #[test]
@@ -88,6 +88,34 @@ fn status_comes_back_to_binding_and_template() {
         .aggregated_status;
     assert_eq!(items.len(), 2);
     assert!(items.iter().all(|item| item.applied));
+}
+
+#[test]
+fn a_scaled_template_reads_only_the_replicas_that_were_reported() {
+    let mut claim = claim(&weighted(1, 1));
+    claim.spec.status_aggregation = Some(StatusAggregation::WorstReady);
+    let mut world = World {
+        template: Some(deployment(1)),
+        claim: Some(claim),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    let ready = |world: &World| world.template.as_ref().unwrap()["status"]["readyReplicas"].clone();
+    world.settle();
+    world.run_agents();
+    world.settle();
+    assert_eq!(ready(&world), 2);
+
+    let template = world.template.as_mut().unwrap();
+    template["spec"]["replicas"] = json!(6);
+    template["metadata"]["generation"] = json!(2);
+    while shares(&world)[0].1 == 1 {
+        assert!(!world.step().is_empty());
+        assert_eq!(ready(&world), 2);
+    }
+    world.run_agents();
+    world.settle();
+    assert_eq!(ready(&world), 6);
 }
 
 /// Karmada issue 397: sending a template's status to the members causes an endless loop of updates.

@@ -36,7 +36,8 @@ async fn old_replicas_stop_and_cannot_start_again() {
     frozen.process().signal("CONT");
     assert_has(&wait_for_exit(&mut frozen).await, &["upgrade this replica"]);
     leader.restart_as(&Path::new(&previous).join("evenkeel-control-plane"));
-    assert_has(&wait_for_exit(&mut leader).await, &["has format 4"]);
+    let refusal = format!("has format {}", evenkeel_store::FORMAT);
+    assert_has(&wait_for_exit(&mut leader).await, &[&refusal]);
 
     // The agent of that release goes on.
     throughout(

@@ -1,6 +1,6 @@
 //! Upgrades a running fleet on real members from the programs in `EVENKEEL_PREVIOUS_BIN_DIR`, control plane first.
 
-use std::time::Duration;
+use std::{path::Path, process::Command, time::Duration};
 
 use evenkeel_tests::harness::{Agent, ControlPlane, Target, Timings};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ async fn fingerprint(hub: &ApiServer, members: &[ApiServer]) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the programs of an earlier release: ./tests/run.sh upgrade"]
 async fn a_running_fleet_is_upgraded_without_a_trace() {
-    assert!(std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR").is_some());
+    let previous = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR").expect("the last release");
     let grace = Duration::from_secs(8);
     let timings = Timings {
         monitor_grace: grace,
@@ -85,14 +85,17 @@ async fn a_running_fleet_is_upgraded_without_a_trace() {
     for member in &members {
         member.wait_for_object("v1/services/web").await;
     }
-    assert_has(
-        &control_plane.command(&[
-            "backup",
-            "--to",
-            &control_plane.folder.path().join("backup").to_string_lossy(),
-        ]),
-        &["verified"],
-    );
+    let backup = control_plane.folder.path().join("backup");
+    let refused = control_plane.try_command(&["backup", "--to", &backup.to_string_lossy()]);
+    assert_has(&refused.unwrap_err(), &["the program of that release"]);
+    let taken = Command::new(Path::new(&previous).join("evenkeel-control-plane"))
+        .args(["backup", "--to"])
+        .arg(&backup)
+        .arg("--kubeconfig")
+        .arg(control_plane.admin_kubeconfig())
+        .output()
+        .unwrap();
+    assert!(taken.status.success(), "{taken:?}");
 
     let before = fingerprint(&hub, &members).await;
     control_plane.process().terminate(JOINS).await;
