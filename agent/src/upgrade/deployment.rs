@@ -206,7 +206,7 @@ impl OwnWorkload {
         Ok(pods.filter(is_new).cloned().collect())
     }
 
-    /// Sets the image of a Deployment, unless another writer has changed that since it was read.
+    /// Sets the image of a Deployment, or fails with a conflict if that has changed since it was read.
     pub(super) async fn set_image(
         &self,
         deployment: &Value,
@@ -221,8 +221,10 @@ impl OwnWorkload {
             "/spec/template/spec/containers/{}/image",
             index.unwrap_or(0)
         );
+        // A failed `test` operation would have the status code with which admission refuses an image.
+        let version = &deployment["metadata"]["resourceVersion"];
         let patch = json!([
-            {"op": "test", "path": field, "value": own["image"]},
+            {"op": "replace", "path": "/metadata/resourceVersion", "value": version},
             {"op": "replace", "path": field, "value": image},
         ]);
         let name = deployment["metadata"]["name"].as_str().unwrap_or_default();

@@ -113,12 +113,13 @@ impl Upgrader {
         } else if trial.step == Step::SettingImage && image == trial.previous_image {
             match self.own.set_image(deployment, &trial.order.image).await {
                 Ok(()) => next.step = Step::Starting,
+                // Every replica sets the image, so another may have been first.
+                Err(error) if error.is_passing() || error.is_conflict() => return Err(error),
                 // An admission policy of the member may allow only signed images.
-                Err(error) if !error.is_passing() => {
+                Err(error) => {
                     let why = format!("the member has refused the image: {error}");
                     next = next.given_up(TrialState::Failed, &why);
                 }
-                Err(error) => return Err(error),
             }
         } else {
             next.step = Step::Ended;

@@ -52,8 +52,7 @@ pub struct Writes {
     pub created: BTreeMap<String, Option<i64>>,
     /// The same for each Work whose spec they change.
     pub updated: BTreeMap<String, Option<i64>>,
-    /// The clusters whose Work is about to change, and those that a rollout keeps from the latest content.
-    pub outdated: BTreeSet<String>,
+    /// The clusters that a rollout keeps from the latest content.
     pub staged: BTreeSet<String>,
     pub kept: BTreeMap<String, Wait>,
     pub detached: Vec<Detached>,
@@ -278,7 +277,6 @@ impl<'a> Writer<'a> {
             return writes.steps.push(twins::creation(name.to_owned(), work));
         };
         if work.spec != current.spec {
-            writes.outdated.insert(name.to_owned());
             writes
                 .updated
                 .insert(name.to_owned(), work::replicas(&work));

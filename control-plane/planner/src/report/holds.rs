@@ -63,7 +63,7 @@ pub(super) fn of_placed(
         .any(evenkeel_shared::rollout::StagedRolloutStatus::is_running);
     let is_unreached = |cluster: &&&str| {
         confirmation_in(cluster) == Some(Confirmation::Edited)
-            && !writes.outdated.contains(**cluster)
+            && !writes.updated.contains_key(**cluster)
     };
     if !is_staged && let Some(cluster) = wanted.iter().find(is_unreached) {
         let message = format!(
@@ -74,7 +74,7 @@ pub(super) fn of_placed(
     let has_waiting_change = |cluster: &str| match snapshot.works.get(cluster) {
         Some(work) => {
             work.memory.held.is_some()
-                || writes.outdated.contains(cluster)
+                || writes.updated.contains_key(cluster)
                 || !pace.targets.contains(cluster)
         }
         None => true,

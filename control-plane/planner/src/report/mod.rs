@@ -65,6 +65,8 @@ pub(crate) struct Progress {
     pub created: BTreeMap<String, Option<i64>>,
     /// The same for each Work whose spec it changes.
     pub updated: BTreeMap<String, Option<i64>>,
+    /// The clusters whose Work is kept from the template's latest change.
+    pub kept: BTreeSet<String>,
     /// A sentence for each copy that waits to go or to shrink.
     pub moving: Vec<String>,
     /// The same in short, or why no move begins.
@@ -98,13 +100,14 @@ impl Progress {
         let mut rollout = RolloutPlan::of(facts, rollout);
         let mut delivery = Delivery {
             targets: pace.targets.iter().map(ToString::to_string).collect(),
-            outdated: writes.outdated,
+            outdated: writes.updated.keys().cloned().collect(),
             errors: facts.snapshot.rejected.clone(),
             held: BTreeSet::new(),
             staged: writes.staged,
             job: revision.job.clone(),
         };
         let awaited = depends_on::awaited_state(&facts.info.kind, &writes.kept);
+        let kept = writes.kept.keys().cloned().collect();
         let mut frozen = BTreeSet::new();
         for (cluster, keep) in writes.kept {
             match keep {
@@ -151,6 +154,7 @@ impl Progress {
             delivery,
             created: writes.created,
             updated: writes.updated,
+            kept,
             moving: moves::describe(&facts.info.kind, pace),
             waits: moves::summary(pace).or_else(|| placed.problem.clone()),
             unplaced: placed.problem.clone(),

@@ -50,6 +50,7 @@ fn aggregate(
         delivery,
         created,
         updated,
+        kept,
         rollout,
         ..
     } = progress;
@@ -111,11 +112,13 @@ fn aggregate(
         if let Some(replicas) = created.get(cluster).or(updated.get(cluster)) {
             report.desired_replicas = *replicas;
         }
-        // No cluster gets more replicas until the old pods have ended, and those are missing.
-        let share = is_purging
-            .then(|| binding::share(&current.spec.clusters, &report.item.cluster_name).into());
-        if share > report.desired_replicas.max(Some(0)) && !is_job {
-            (report.desired_replicas, report.item.health) = (share, None);
+        // A Work that is kept back does not grow, nor does any until the old pods have ended. What it lacks of its share is missing.
+        if !is_job && (is_purging || kept.contains(cluster)) {
+            let share = i64::from(binding::share(&current.spec.clusters, cluster));
+            if share > report.desired_replicas.unwrap_or(0) {
+                report.desired_replicas = Some(share);
+                report.item.health = None;
+            }
         }
     }
     let mut how = aggregation(object, current, mode, is_held, rollout);

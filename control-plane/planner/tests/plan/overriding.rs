@@ -3,9 +3,45 @@
 use std::sync::Arc;
 
 use evenkeel_render::overrides;
+use evenkeel_shared::policy::StatusAggregation;
 use serde_json::json;
 
-use super::{World, claim, cluster, deployment, placed, work_specs};
+use super::{World, claim, cluster, deployment, placed, weighted, work_specs};
+
+#[test]
+fn replicas_that_a_failing_override_keeps_back_do_not_read_as_ready() {
+    let spec = json!({"overrideRules": [{
+        "overriders": {"plaintext": [{"path": "/spec/absent/field", "operator": "replace", "value": 7}]},
+    }]});
+    let failing = Arc::new(overrides::Policy {
+        namespace: "shop".into(),
+        name: "failing".into(),
+        decode_error: None,
+        limited_to: None,
+        spec: serde_json::from_value(spec).unwrap(),
+    });
+    for placement in [json!({}), weighted(1, 1)] {
+        let mut claim = claim(&placement);
+        claim.spec.status_aggregation = Some(StatusAggregation::WorstReady);
+        let mut world = World {
+            template: Some(deployment(1)),
+            claim: Some(claim),
+            fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+            ..World::default()
+        };
+        world.settle();
+        world.run_agents();
+        world.settle();
+
+        world.overrides = vec![Arc::clone(&failing)];
+        let template = world.template.as_mut().unwrap();
+        template["spec"]["replicas"] = json!(6);
+        template["metadata"]["generation"] = json!(2);
+        world.settle();
+        let status = &world.template.as_ref().unwrap()["status"];
+        assert_eq!(status["readyReplicas"], 2, "{placement}");
+    }
+}
 
 #[test]
 fn scheduling_waits_for_dependent_overrides() {

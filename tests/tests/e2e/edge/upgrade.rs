@@ -2,14 +2,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Timings, eventually};
+use evenkeel_tests::harness::{Agent, ControlPlane, Timings, eventually, free_port};
 use serde_json::{Value, json};
+use tokio::{net::TcpListener, time::timeout};
 
 use crate::e2e::{
     ARRIVES, delivery::fixture::ApiServer, in_cluster::Installation, propagation::deployments_path,
 };
 
 const UPGRADES: &str = "/apis/rollout.evenkeel.io/v1alpha1/agentupgrades";
+const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const PATIENCE: Duration = Duration::from_mins(2);
 
 struct Shop {
@@ -133,6 +135,32 @@ impl Shop {
         .await;
     }
 
+    /// Makes the member call a listener in the next update of the Deployment, which waits until the connection is closed.
+    async fn intercept_update(&self) -> TcpListener {
+        let port = free_port();
+        let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+        let namespace = &self.installed.agent_namespace;
+        let configuration = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": namespace},
+            "webhooks": [{
+                "name": "slow.example.com", "clientConfig": {"url": format!("https://127.0.0.1:{port}")},
+                "admissionReviewVersions": ["v1"], "sideEffects": "None", "failurePolicy": "Ignore",
+                "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+                "rules": [{"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments"]}],
+            }],
+        });
+        let installed = &self.installed;
+        installed
+            .member
+            .delete_on_drop(&format!("{WEBHOOKS}/{namespace}"));
+        installed
+            .objects
+            .create(WEBHOOKS, &configuration)
+            .await
+            .unwrap();
+        listener
+    }
+
     fn command(&self, arguments: &[&str]) -> String {
         self.installed
             .control_plane
@@ -152,8 +180,23 @@ async fn an_agent_returns_from_an_image_that_crashes_and_takes_one_that_is_appro
     let mut shop = Shop::open(2).await;
     shop.assert_settles_on("shop/agent:1").await;
     let first_pods = Vec::from_iter(shop.agents.keys().cloned());
-    shop.upgrade("crashes", &[], "the new pod has crashed")
-        .await;
+    // Both replicas set the image. The patch that comes second fails, and that is no refusal of the image.
+    let listener = shop.intercept_update().await;
+    let objects = shop.installed.objects.clone();
+    let deployment = shop.deployment.clone();
+    let other_replica = async move {
+        let held_patch = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+        drop(listener);
+        let mut object = objects.get(&deployment).await.unwrap().unwrap();
+        object["metadata"]["resourceVersion"].take();
+        object["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/agent:crashes".into();
+        objects.replace(&deployment, &object).await.unwrap();
+        drop(held_patch);
+    };
+    tokio::join!(
+        shop.upgrade("crashes", &[], "the new pod has crashed"),
+        other_replica
+    );
     shop.assert_settles_on("shop/agent:1").await;
     assert_eq!(Vec::from_iter(shop.agents.keys().cloned()), first_pods);
     assert!(
