@@ -61,9 +61,9 @@ stage_variants() {
     counted cargo nextest run --locked --tests --filterset "not ($left_out)" -- "${variants[@]}"
 }
 
+# Without optimization, these histories take longer than this build, and the longest uses up its processor time.
 stage_known_violations() {
-    build
-    "$target/debug/examples/promises" known
+    cargo run --locked --profile simulation -p evenkeel-promises --example promises -- known
 }
 
 # Builds a copy of the source with all planted faults. A variable switches each on, so one build serves for all.

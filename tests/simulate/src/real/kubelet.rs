@@ -8,56 +8,70 @@
 //! | `endless` | runs and is Ready, in a Job too |
 //! | anything else | runs and is Ready, or succeeds if a Job owns it |
 
+use std::time::Duration;
+
 use evenkeel_member::{
     client::{ApiClient, RequestError},
     metrics::Metrics,
     watcher::{Event, Sink, WatchTarget, list_and_watch},
 };
 use serde_json::{Value, json};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until},
+};
 
 use crate::clock;
 
-/// Reports pods until the task is aborted.
-pub async fn run(client: kube::Client) {
+/// Reports pods until the task is aborted. A pod takes the `delay` to start, and to end.
+pub async fn run(client: kube::Client, delay: Duration) {
     let target = WatchTarget {
         path: "/api/v1/pods".to_owned(),
         selector: "fieldSelector=spec.nodeName%21%3D".to_owned(),
     };
-    let kubelet = Kubelet(ApiClient::new(
-        client.clone(),
-        std::time::Duration::from_secs(20),
-    ));
-    list_and_watch(client, target, Metrics::default(), kubelet).await;
+    let server = ApiClient::new(client.clone(), Duration::from_secs(20));
+    let (sender, mut sightings) = mpsc::unbounded_channel();
+    let watching = list_and_watch(client, target, Metrics::default(), Sightings(sender));
+    let reporting = async {
+        while let Some((seen_at, pod)) = sightings.recv().await {
+            sleep_until(seen_at + delay).await;
+            report(&server, &pod).await;
+        }
+    };
+    tokio::join!(watching, reporting);
 }
 
-struct Kubelet(ApiClient);
+async fn report(server: &ApiClient, pod: &Value) {
+    let metadata = &pod["metadata"];
+    let [namespace, name] =
+        ["namespace", "name"].map(|field| metadata[field].as_str().unwrap_or_default());
+    let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
+    let written = if !metadata["deletionTimestamp"].is_null() {
+        let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}});
+        server.delete(&path, &options).await
+    } else if pod["status"]["startTime"].is_null() {
+        let patch = json!({"status": status(pod)});
+        server
+            .merge::<_, Value>(&format!("{path}/status"), &patch)
+            .await
+            .map(drop)
+    } else {
+        Ok(())
+    };
+    if let Err(error) = written {
+        tracing::debug!(pod = path, %error, "failed to report a pod");
+    }
+}
 
-impl Sink<Value> for Kubelet {
+/// Passes each pod on, with the time at which it was seen.
+struct Sightings(mpsc::UnboundedSender<(Instant, Value)>);
+
+impl Sink<Value> for Sightings {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
 
     async fn take(&mut self, event: Event<Value>) {
-        let (Event::Listed(pod) | Event::Changed(pod)) = event else {
-            return;
-        };
-        let metadata = &pod["metadata"];
-        let [namespace, name] =
-            ["namespace", "name"].map(|field| metadata[field].as_str().unwrap_or_default());
-        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
-        let written = if !metadata["deletionTimestamp"].is_null() {
-            let options =
-                json!({"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}});
-            self.0.delete(&path, &options).await
-        } else if pod["status"]["startTime"].is_null() {
-            let patch = json!({"status": status(&pod)});
-            self.0
-                .merge::<_, Value>(&format!("{path}/status"), &patch)
-                .await
-                .map(drop)
-        } else {
-            Ok(())
-        };
-        if let Err(error) = written {
-            tracing::debug!(pod = path, %error, "failed to report a pod");
+        if let Event::Listed(pod) | Event::Changed(pod) = event {
+            drop(self.0.send((Instant::now(), pod)));
         }
     }
 

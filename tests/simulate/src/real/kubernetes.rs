@@ -223,6 +223,7 @@ impl Kubernetes {
         self.spawn("kube-scheduler", common);
         self.kubelet = Some(AbortOnDropHandle::new(tokio::spawn(kubelet::run(
             client.clone(),
+            Duration::ZERO,
         ))));
         Objects(client)
     }

@@ -10,7 +10,7 @@
 //! - [`webhook`]: a mutating admission webhook
 
 pub mod cleanup;
-mod kubelet;
+pub mod kubelet;
 pub mod kubernetes;
 pub mod load_balancer;
 pub mod objects;

@@ -20,7 +20,7 @@ use std::{
 use evenkeel_simulate::{
     kubeconfig::client_of,
     member::population::Population,
-    real::{Kubernetes, objects::Objects},
+    real::{Kubernetes, kubelet, objects::Objects},
     wait::eventually,
 };
 use futures::StreamExt as _;
@@ -49,6 +49,9 @@ const PARALLELISM: usize = 6;
 const QUIET: Duration = Duration::from_millis(1500);
 /// They differ if they have not changed for this long, or do not agree within four times that.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// The time that a pod takes to start. One that is ready at once races with the Deployment controller, which removes unready pods first,
+/// so two runs in the same cluster would differ. It is shorter than [`QUIET`].
+const POD_DELAY: Duration = Duration::from_millis(600);
 
 /// It is an intended difference that only a member refuses to replace a Pod or a claim, whose fields it has filled in. These are its words.
 const FILLED_IN: [&str; 2] = [
@@ -87,11 +90,12 @@ pub async fn compare(campaign: &mut Campaign, sources: Vec<Source>) -> Result<()
         zones_per_region: 1,
         pods: 0,
     };
-    let kubernetes = Kubernetes::start("m0", &population).await;
-    let (member, connected) = (
-        Objects(client_of(&kubernetes.kubeconfig).await),
-        watch::Sender::new(true),
-    );
+    let mut kubernetes = Kubernetes::start("m0", &population).await;
+    kubernetes.stop_kubelet();
+    let client = client_of(&kubernetes.kubeconfig).await;
+    driver.tasks.spawn(kubelet::run(client.clone(), POD_DELAY));
+    let member = Objects(client);
+    let connected = watch::Sender::new(true);
     volumes::add_class(&member).await?;
     let _agent_crashes = driver
         .start_agent(Cluster(0), &kubernetes.kubeconfig, &connected)
