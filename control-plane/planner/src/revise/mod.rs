@@ -25,7 +25,7 @@ use evenkeel_shared::{names, rollout::DIGEST_ANNOTATION, topology::REPORT_CELLS_
 
 use self::selection::{Selection, Selector};
 use crate::{
-    input::Snapshot,
+    input::{DependencyState, Snapshot},
     memory::{TrackedBinding, TrackedWork},
     objects::binding,
     observe::{
@@ -235,8 +235,11 @@ impl<'a> Revision<'a> {
         if let Some(current) = current
             && let Some(dependency) = snapshot.awaited_dependencies.get(name)
         {
+            // The added replicas would start with the content that their edit replaces.
+            let waits_whole =
+                dependency.state == DependencyState::Pending && self.grows_by_edit(current, &work);
             work = self.with_content_of(current, &work);
-            if work.spec == current.spec {
+            if waits_whole || work.spec == current.spec {
                 return Err(Wait::Dependency(dependency.clone()));
             }
         }
@@ -381,6 +384,14 @@ impl<'a> Revision<'a> {
             return None;
         }
         self.resized(current, next)
+    }
+
+    /// Returns whether the `next` Work gains replicas, and one edit of the template is all that sets it apart from the `current` one.
+    fn grows_by_edit(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
+        work::replicas(current) < work::replicas(next)
+            && work::template_generation(current) == Some(self.facts.info.generation - 1)
+            && current.spec.suspend_dispatching == next.spec.suspend_dispatching
+            && self.binding.spec.graceful_eviction_tasks.is_empty()
     }
 
     /// Returns the `current` Work with what of the `next` no wait for a content holds back: its replicas, and what stops it.

@@ -3,11 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_planner::memory::TrackedWork;
+use evenkeel_planner::{
+    input::{AwaitedDependency, DependencyState},
+    memory::TrackedWork,
+};
 use evenkeel_shared::{binding::BindingSnapshot, policy::StatusAggregation};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now, placed, plan, shares, weighted};
+use super::{World, claim, cluster, deployment, now, placed, plan, shares, weighted, work_specs};
 
 /// Karmada issue 5003: the labels that mark member objects as managed must not depend on a webhook.
 #[test]
@@ -116,6 +119,31 @@ fn a_scaled_template_reads_only_the_replicas_that_were_reported() {
     world.run_agents();
     world.settle();
     assert_eq!(ready(&world), 6);
+}
+
+#[test]
+fn replicas_that_an_edit_adds_wait_with_it_and_later_scaling_goes_on() {
+    let mut world = placed();
+    let dependency = AwaitedDependency {
+        object: "ConfigMap next".into(),
+        state: DependencyState::Pending,
+    };
+    world.dependencies.insert("a".into(), dependency);
+    let edit = |world: &mut World, generation: i64, replicas: i64| {
+        let template = world.template.as_mut().unwrap();
+        template["spec"] = json!({"replicas": replicas, "template": {"new": true}});
+        template["metadata"]["generation"] = json!(generation);
+        world.settle();
+        work_specs(world)[0].1.clone()
+    };
+    assert_eq!(
+        edit(&mut world, 2, 4),
+        json!({"replicas": 2, "template": {}})
+    );
+    assert_eq!(
+        edit(&mut world, 3, 5),
+        json!({"replicas": 5, "template": {}})
+    );
 }
 
 /// Karmada issue 397: sending a template's status to the members causes an endless loop of updates.

@@ -20,7 +20,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_planner::{
     input::{
-        Priority, Snapshot,
+        AwaitedDependency, Priority, Snapshot,
         failover::{FailoverState, RecentlyReady},
         rollouts::RolloutInputs,
     },
@@ -88,6 +88,7 @@ struct World {
     claim: Option<Claim>,
     unread: Option<String>,
     awaited: Vec<String>,
+    dependencies: BTreeMap<String, AwaitedDependency>,
     required_by: Vec<BindingSnapshot>,
     binding: Option<TrackedBinding>,
     works: BTreeMap<String, TrackedWork>,
@@ -108,6 +109,7 @@ impl World {
             claim: self.claim.clone(),
             undecodable_policy: self.unread.clone(),
             missing_overrides: self.awaited.clone(),
+            awaited_dependencies: self.dependencies.clone(),
             required_by: self.required_by.clone(),
             binding: self.binding.clone(),
             works: self.works.clone(),
