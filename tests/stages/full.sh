@@ -61,7 +61,7 @@ stage_variants() {
     counted cargo nextest run --locked --tests --filterset "not ($left_out)" -- "${variants[@]}"
 }
 
-# Without optimization, these histories take longer than this build, and the longest uses up its processor time.
+# Without optimization, these histories outlast the budget, and one uses up its processor time.
 stage_known_violations() {
     cargo run --locked --profile simulation -p evenkeel-promises --example promises -- known
 }
